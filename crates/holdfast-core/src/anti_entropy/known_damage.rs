@@ -39,7 +39,7 @@ pub(crate) struct KnownDamage {
     keys: BTreeSet<Place>,
     /// The last key whose repair was retried, so that keys which cannot be repaired do not starve the others.
     last_retried: Option<Place>,
-    /// More damage was found than fits into memory.
+    /// More damaged keys or pieces were found than can be remembered, so a scrub must find the rest again.
     has_overflowed: bool,
     /// Damage was forgotten, and the scrubs that would find it again have not ended.
     is_unverified: bool,

@@ -71,7 +71,7 @@ pub(crate) struct AntiEntropy {
     catch_up: CatchUp,
     catch_up_retries: CatchUpRetries,
     seen_siblings: SeenSiblings,
-    /// The disk was full at the last check.
+    /// Whether the disk was full at the last check. When it has room again, this node catches up.
     was_full: bool,
     /// For each member, the comparisons since its chunks were last compared. Absent if the member has been away since.
     compared_without_chunks: BTreeMap<NodeId, u8>,

@@ -180,7 +180,7 @@ impl RepairAllOp {
         Progress::Until(step.now().after_ms(PAUSE_MS))
     }
 
-    /// Compares with one member after the other.
+    /// Runs the comparisons of a repair on demand, with one member after the other.
     fn compare(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if let Some(node) = step.anti_entropy.repair.comparing() {
             match step.anti_entropy.repair.take_comparison_result() {
@@ -205,8 +205,7 @@ impl RepairAllOp {
             // This node must not compare until other members have confirmed that its disk is no old copy (rule S1).
             let can_be_asked = step.is_up(*node) && step.disk().trust().is_confirmed();
             set_state(step, *node, if can_be_asked { State::Waiting } else { State::Down });
-            // A comparison that is already running began before the scrub had ended, so it does not
-            // count.
+            // Wait for a comparison that is already running, and do not count it: it began before the scrub ended.
             if can_be_asked && !step.anti_entropy.comparing.contains(node) {
                 self.attempts.push(*node);
                 self.idle_from_us = None;

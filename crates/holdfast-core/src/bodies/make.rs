@@ -81,7 +81,7 @@ fn made(step: &ReplicaStep<'_>, digest: ChecksumsDigest) -> MakeOutcome {
 pub(super) enum MakeCause<'a> {
     /// Another member, which holds the listed pieces of the chunk, wants this node to make its own piece.
     Named(&'a [StoredPiece]),
-    /// This node holds the piece, and has found it damaged.
+    /// This node holds the requested piece already, but has found it damaged.
     Damaged,
 }
 

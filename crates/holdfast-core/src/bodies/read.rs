@@ -36,7 +36,7 @@ pub(crate) struct ReadChunkOp {
     may_have_moved: bool,
     /// The nodes that owe an answer, and when each was asked.
     asked: Vec<(NodeId, u64)>,
-    /// Nodes that are down or were lost. Each of them may have the chunk.
+    /// The nodes that are down, or went down during the read. Each of them may have the chunk.
     away: Vec<NodeId>,
     refusal: Option<Refusal>,
     /// A node has refused the read for a transient reason, so it may have an intact copy.

@@ -403,7 +403,7 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
             return self.judge(step);
         }
         if !self.answered {
-            // A holder that has only now been found unresponsive may still get a stand-in.
+            // Try stand-ins before falling back to copies, because a holder may have just been found unresponsive.
             let seated_before = self.stand_ins.len();
             if step.now().mono_us < self.patient_until_us
                 && self.seat_stand_ins(step)

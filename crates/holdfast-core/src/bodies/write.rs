@@ -502,7 +502,7 @@ pub(crate) fn serve_chunk_write(
     body: Bytes,
     stands_for: &[NodeId],
 ) {
-    // A background write is sent again while it waits for its turn, and each duplicate would read the stored chunk.
+    // Drop a resent background write that is still queued, because each duplicate would read the stored chunk.
     if step.io().class == DiskClass::Background
         && step.chunks().is_serving(from, op)
         && step.chunks().is_changing(header.id)

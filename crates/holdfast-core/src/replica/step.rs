@@ -366,7 +366,6 @@ pub(crate) trait Step<'a> {
         self.io_mut().begin_load(LoadWaiter::Operation(op), load);
     }
 
-    /// Appends an effect for the runtime.
     fn emit(&mut self, effect: Effect) {
         self.io_mut().effects.push(effect);
     }

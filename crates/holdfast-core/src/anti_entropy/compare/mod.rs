@@ -88,7 +88,7 @@ pub(crate) struct CompareOp {
     tasks: VecDeque<Task>,
     /// The chunk that is being sent to the peer.
     pushing: Option<PushChunk>,
-    /// The coded chunks of which the member is making its pieces.
+    /// The erasure-coded chunks of which the peer is making its missing pieces.
     naming: Option<PieceHandover>,
     /// Rows of uploads and parts to fetch from the member: while this node refills a lost disk
     /// (rule S2), and in a repair on demand.

@@ -84,7 +84,7 @@ pub(super) struct Gather {
     op: OpId,
     wanted: Wanted,
     sources: Vec<Source>,
-    /// Pieces that are damaged, or cannot be read.
+    /// The pieces that no plan may use, because they are damaged or cannot be read.
     unusable: Vec<(NodeId, Piece)>,
     /// Some unusable pieces may be sound, so a failure does not prove that the chunk is lost.
     has_doubts: bool,

@@ -100,7 +100,7 @@ enum Stage {
     Drop,
 }
 
-/// How a home has lately answered requests to make pieces.
+/// The flow control for one home, from how it has lately answered requests to make pieces.
 struct Pace {
     /// How many pieces the home is asked to make at once.
     window: usize,
@@ -123,7 +123,7 @@ impl Default for Pace {
 pub(crate) struct PieceHandover {
     op: OpId,
     scope: Scope,
-    /// The layout in which the homes were asked.
+    /// The layout in which the homes were asked to confirm their pieces.
     stamp: LayoutStamp,
     offers: Vec<Offer>,
     stage: Stage,

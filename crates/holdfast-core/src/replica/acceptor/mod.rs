@@ -378,7 +378,7 @@ impl Acceptor<'_> {
         if self.state.unfinished.is_empty() || now.mono_us < self.state.check_us {
             return Vec::new();
         }
-        // Use the scheduled time and not the present one, so that the overdue keys stay the same while their rows load.
+        // Find overdue rounds as of the scheduled check, so that their keys stay the same while their rows load.
         let check_us = self.state.check_us;
         let is_overdue = |round: &Unfinished| !abstains && round.due_us <= check_us;
         let overdue = self.state.unfinished.iter().filter(|(_, round)| is_overdue(round));

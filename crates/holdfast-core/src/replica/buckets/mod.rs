@@ -237,12 +237,11 @@ impl PartialEq for BucketHomes {
 }
 
 impl BucketHomes {
-    /// See [`Buckets::known_n`].
+    /// The N of a bucket, or `None` if the bucket is unknown. See [`Buckets::known_n`].
     pub(crate) fn known_n(&self, id: BucketId) -> Option<Copies> {
         known_n(&self.registry, id)
     }
 
-    /// See [`Buckets::copies_of`].
     pub(crate) fn copies_of(&self, id: BucketId) -> Copies {
         Copies::of(id, self.registry.n_of(id))
     }

@@ -186,7 +186,7 @@ impl Chunks<'_> {
         Some(token)
     }
 
-    /// Returns the operations of members that have joined a read, once the disk has answered.
+    /// Removes and returns the members' operations that have joined a disk read of a chunk, once it is complete.
     pub(crate) fn take_joined(&mut self, chunk: ChunkId, token: ChunkToken) -> Vec<(NodeId, OpId)> {
         self.state.shared_reads.end(chunk, token)
     }
@@ -205,7 +205,7 @@ impl Chunks<'_> {
         self.io_mut().storage.read_chunk(token, partition, id, from, length);
     }
 
-    /// Like [`Self::read`], for any piece.
+    /// Reads a range of a copy or a fragment on this disk, like [`Self::read`].
     pub(crate) fn read_piece(&mut self, waiter: ChunkWaiter, range: PieceRange) {
         let Some(token) = self.begin_or_join_read(waiter, MemberRead::Piece(range, self.io().class)) else {
             return;

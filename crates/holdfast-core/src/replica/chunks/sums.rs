@@ -116,12 +116,12 @@ impl ChunkSegment {
 
 static UNREAD_PARTITION: [ChunkSegment; 1] = [ChunkSegment::UNREAD];
 
-/// A segment that overlaps a span.
+/// A segment of the chunk index, and its overlap with a requested span of chunks.
 #[derive(Clone, Copy)]
 pub(crate) struct Overlap<'a> {
     pub(crate) segment: &'a ChunkSegment,
     pub(crate) whole: ChunkSpan,
-    /// The part of the segment that lies in the span.
+    /// The part of the segment that lies in the requested span.
     pub(crate) part: ChunkSpan,
 }
 

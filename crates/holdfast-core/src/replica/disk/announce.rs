@@ -10,7 +10,7 @@ use crate::types::ids::NodeId;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 
-/// An announcement that a member has not answered yet.
+/// Resends the announcement of this node's start to one member until it answers.
 pub(crate) struct AnnounceOp {
     id: OpId,
     to: NodeId,

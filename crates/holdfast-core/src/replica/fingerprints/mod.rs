@@ -325,7 +325,7 @@ impl Fingerprints<'_> {
         segments.map_or(0, |segments| segments.row_count_at(start))
     }
 
-    /// The segments that overlap a range.
+    /// The key ranges of the fingerprinted segments that overlap a range.
     pub(crate) fn segments_in(&self, space: Space, range: &KeyRange) -> Vec<KeyRange> {
         let segments = self.state.segments(space);
         let pieces = segments.map(|segments| segments.pieces(range));

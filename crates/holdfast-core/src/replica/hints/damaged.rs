@@ -34,7 +34,7 @@ impl DamagedHints {
         self.known.entry((space, key.to_vec())).or_default();
     }
 
-    /// Adds the damaged hints that another scan found.
+    /// Adds the damaged hints that a recount has found.
     pub(super) fn note_all(&mut self, others: Self) {
         for (space, key) in others.known.into_keys() {
             self.note(space, &key);
@@ -88,7 +88,7 @@ impl Hints<'_> {
                 true
             },
         );
-        // A failure is harmless: the stale index entry names a version that the homes have, too.
+        // Ignore a failure to update the version index: its stale entry names a version that the homes have, too.
         let _ = self.rows().remove_from_index(Held::AsStandIn, place, &mut batch);
         batch.remove(Space::Hints, prefix);
         self.disk_mut().write(batch, Tick(0));

@@ -297,8 +297,8 @@ impl Rows<'_> {
         others
     }
 
-    /// Replaces the damaged bodies of a record that can be read. The record may know more than the
-    /// other homes by now, so it is merged.
+    /// Replaces the damaged bodies of an intact record from another home's copy. That copy is merged and not written
+    /// over the record, which may be newer by now.
     pub(in crate::replica) fn repair_bodies(
         &mut self,
         place: &Place,
@@ -341,7 +341,7 @@ impl Rows<'_> {
         copy: &RecordCopy,
         mut batch: Batch,
     ) -> Result<(), Refusal> {
-        // The new copy has no life yet (rule D2).
+        // The repaired copy has no life until this node next writes the key itself (rule D2).
         let after = LocalCopy {
             local: RowLocal::default(),
             record: copy.record.clone(),

@@ -122,7 +122,7 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
             let route = step.membership().route_reply(step.config(), to, &dead);
             step.reply(from, Message::FindReply { op, route });
         }
-        // The node passes all other messages to higher layers.
+        // Other messages never arrive here, because the node passes them to higher layers.
         _ => {}
     }
 }
