@@ -36,7 +36,7 @@ pub struct NodeConfig {
     pub dead_wait_ms: u64,
     /// The minimum to which [`Self::dead_wait_ms`] shrinks as the disks fill up (rule X2).
     pub dead_wait_min_ms: u64,
-    /// The most parts and tombstones that one garbage collection takes through the gate. At least 1, and
+    /// The most parts and tombstones that one garbage collection asks the members to confirm as free. At least 1, and
     /// [`COLLECTION_PARTS_MAX`] except in tests.
     pub collection_parts_max: usize,
     /// A context with more lives than this is pruned of those that have ended. [`LIVES_KEPT`], except in tests.
@@ -79,8 +79,8 @@ pub const SCRUB_EVERY_MS: u64 = 30 * 24 * 3_600_000;
 /// The interval of the sweep for unreferenced chunks, in multiples of [`NodeConfig::dead_wait_ms`]: a day by default.
 const SWEEP_WAITS: u64 = 24;
 
-/// How long the gate takes, in message lives (rule G1): two for a message whose sender's clock is
-/// ahead, two for a receiver whose clock is behind, and one to spare.
+/// How long garbage collection waits for messages in flight to expire, in message lifetimes (rule G1): two for a sender
+/// whose clock is ahead, two for a receiver whose clock is behind, and one to spare.
 const GATE_LIVES: u64 = 5;
 
 /// The time within which a front end may commit the body of a put, in milliseconds: 10 s until it retries the commit,
@@ -100,7 +100,7 @@ impl NodeConfig {
         self.message_life_ms.min(VOTE_LIFE_MS)
     }
 
-    /// How long garbage waits at the gate, in milliseconds.
+    /// How long garbage collection waits for messages in flight to expire before it frees data, in milliseconds.
     pub(crate) const fn gate_ms(&self) -> u64 {
         self.message_life_ms * GATE_LIVES
     }

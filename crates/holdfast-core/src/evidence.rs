@@ -25,7 +25,7 @@ use crate::wire::request::{Get, GetOutcome, ListOutcome, Put, PutValue, ReadFaul
 /// The R that means *all homes*. Coordinators of every release cap R at the number of homes in their layout (rule B2).
 pub(crate) const ALL_HOMES: u8 = u8::MAX;
 
-/// An expiry is sent at most this long after its first read has begun (rule V9).
+/// The longest time from a job's first read of an object to the deletion that the job bases on it (rule V9).
 pub const EVIDENCE_AGE_MAX: Duration = Duration::from_secs(10);
 
 impl BucketSettings {
@@ -179,7 +179,7 @@ impl Confirmed<GetOutcome> {
             by_import: false,
         };
         let mut removal = Destruction::new(settings, key, by_id);
-        // Limit a null version's removal to the context that was read, because a put may replace that version.
+        // Remove only the siblings of the null version that were read, because a put may have replaced them since.
         if version.is_null() {
             let put = &mut removal.0;
             put.context = Some(self.record.context().clone());

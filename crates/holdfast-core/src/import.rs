@@ -37,16 +37,16 @@ pub struct HeldVersion {
     pub is_outdated: bool,
 }
 
-/// One step in importing a key. `index` points into the source's versions of that key.
+/// One action of an import on a version of a key. `index` is a position in the source's list of versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CopyStep {
     /// Import the source's version with this tick, if [`admit_write`] agrees.
     Write { index: usize, tick: Tick },
-    /// Remove the version, once the source has answered that it does not exist (rule M7).
+    /// Remove the imported version, once the import's source has confirmed that it no longer has it (rule M7).
     Remove { version: VersionId, tick: Tick },
     /// The version id has other content in this cluster. That content stays, and the import reports it (rule M5).
     OtherContent { index: usize },
-    /// The version would have to be imported again, but a lock forbids rewriting it.
+    /// The version would have to be imported again, but its object lock forbids rewriting it.
     Fixed { index: usize },
 }
 
@@ -64,11 +64,11 @@ pub enum Unwritten {
 /// Whether the cluster or an import's source answers a read of a key's current version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadAuthority {
-    /// The cluster answers, because a client has written the current version here.
+    /// This cluster serves the read during an import, because a client has written the current version here.
     Cluster,
-    /// The source answers, because no client has changed the key here.
+    /// The import's source serves the read, because no client has changed the key in this cluster.
     Source,
-    /// The cluster answers after importing the key: a client removed a version, so neither side knows the current one.
+    /// This cluster imports the key, then serves the read: a client removed a version, so the current one is unknown.
     ClusterAfterCopy,
 }
 
@@ -158,7 +158,7 @@ pub fn admit_write(record: &Record, theirs: &VersionFacts, planned: Tick) -> Res
     let held = record.shown().and_then(|_| HeldVersion::of(&EncodedRecord::of(record)));
     match held {
         Some(own) if own.summary.is_same(theirs) && own.dot.tick >= planned => Err(Unwritten::Present),
-        // Skip a version that the plan did not know. The next plan will see it, and reports what it cannot change.
+        // Skip the write if the import did not expect this stored version. Its next pass will see and handle it.
         Some(own) if own.is_fixed || !theirs.version.is_null() && !own.summary.is_same(theirs) => {
             Err(Unwritten::Present)
         }

@@ -22,7 +22,7 @@ pub struct RegistryDigest(pub u128);
 pub struct RegistryHistory {
     dots: BTreeMap<String, Dot>,
     digest: RegistryDigest,
-    /// The digest before each change, and the key of the changed row. The newest is last.
+    /// For each recent change of the registry, the digest before it and the changed row's key. The newest is last.
     changes: VecDeque<(RegistryDigest, String)>,
 }
 

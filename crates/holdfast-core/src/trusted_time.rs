@@ -95,7 +95,7 @@ impl TrustedTime {
         self.jump_ms.map_or(self.stored_ms, |(before_ms, _)| before_ms)
     }
 
-    /// Whether the sweep may trust a clock that is past this deadline. Allows for a stored time up to an hour old.
+    /// Whether the trusted time, which may be an hour old, confirms that an upload's commit deadline has passed.
     pub(crate) fn allows_expiry(self, deadline_ms: u64) -> bool {
         deadline_ms < self.reached_ms().saturating_add(HOUR_MS)
     }

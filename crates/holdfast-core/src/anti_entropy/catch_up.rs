@@ -39,7 +39,7 @@ pub(super) struct CatchUp(BTreeMap<NodeId, CountedComparison>);
 
 #[derive(Default)]
 struct CountedComparison {
-    /// All records have been compared, and the witness (rule Q6) is not notified yet. The chunks can take hours more.
+    /// The records are compared (chunks can take hours more), but `note_equal_records` has yet to report that.
     has_compared_records: bool,
     has_ended: bool,
     /// The keys that the comparison found to differ and that are still being repaired, possibly after its end.
@@ -57,7 +57,7 @@ impl CatchUp {
         self.0.get(&member).is_some_and(|counted| !counted.repairing.is_empty())
     }
 
-    /// Forgets a returned member's finished comparison. A running one counts, because an absence would have ended it.
+    /// Forgets the finished comparison with a member that has returned. A running one began after the absence.
     pub(super) fn member_returned(&mut self, member: NodeId) {
         if self.running(member).is_none() {
             self.0.remove(&member);
@@ -132,7 +132,7 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// Lets this node testify about absences (rule Q6) to each member whose records it has compared and repaired.
+    /// Reports each member whose records now equal this node's to the tracker of members' outages (rule Q6).
     pub(super) fn note_equal_records(&mut self) {
         let counted = self.anti_entropy.catch_up.0.iter_mut();
         let equal = counted.filter_map(|(member, counted)| {

@@ -51,14 +51,14 @@ const DAMAGED_BACKOFF_MS_MAX: u64 = 5_000;
 /// How long a home may take to confirm a hint before the hint is left to the next walk, in milliseconds.
 const CONFIRM_WAIT_MS: u64 = 5_000;
 
-/// The state of the handoff to one home that lasts from one walk over its hints to the next.
+/// The state of the hinted handoff to one home that is kept between two scans of that home's hints.
 #[derive(Default)]
 pub(super) struct Handoff {
-    /// Whether the present walk has sent a hint. A hint that the home has confirmed, and that only waits for its
-    /// redirection (rule H2), does not count.
+    /// Whether the handoff's current scan has sent a hint. A hint that the home has confirmed does not count if it only
+    /// waits to be readdressed after a layout change (rule H2).
     has_sent: bool,
-    /// The number of hints that no further walk can remove, because they are unreadable or wait for their redirection.
-    /// A walk that ends without `has_sent` sets the number, and setting `has_sent` resets it to zero.
+    /// The number of hints that handoff cannot remove: they are unreadable, or wait to be readdressed to new homes. A
+    /// scan that ends without `has_sent` sets the number, and setting `has_sent` resets it to zero.
     stuck_count: u64,
 }
 
@@ -110,7 +110,7 @@ struct HandoffOp {
     id: OpId,
     home: NodeId,
     stage: Stage,
-    /// The key at which the walk over the hints continues.
+    /// The key at which the handoff's scan of the hints continues.
     from: Vec<u8>,
     /// When the handoff's pause ends, in monotonic microseconds.
     paused_until_us: Option<u64>,

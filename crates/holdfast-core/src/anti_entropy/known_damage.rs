@@ -130,7 +130,7 @@ impl AntiEntropyStep<'_> {
     pub(super) fn scrub_ended(&mut self) {
         if self.anti_entropy.damage.early_scrub == EarlyScrub::Running {
             self.anti_entropy.damage.early_scrub = EarlyScrub::None;
-            // An earlier batch has marked the damage that the scrub found, so a power cut cannot lose both markers.
+            // Remove the "scrub due" marker. A power cut is harmless, as any damage found has its own marker by now.
             let mut batch = Batch::default();
             batch.remove(Space::Meta, SCRUB_DUE_KEY.to_vec());
             self.disk_mut().write_changes(batch);

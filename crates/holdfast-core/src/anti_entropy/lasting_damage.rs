@@ -36,10 +36,10 @@ const WAIT_MS: u64 = 20_000;
 /// The time between checks of whether the rows may be set aside, in milliseconds. Each visits all members and buckets.
 const CHECK_EVERY_MS: u64 = 1_000;
 
-/// The progress since it became safe to set the rows aside. Times are in monotonic microseconds.
+/// The preparation for abandoning and refilling the rows of a damaged disk. Times are in monotonic microseconds.
 struct Preparation {
     begun_us: u64,
-    /// The members compared since the preparation began. They have what only this disk had, such as a write with W=1.
+    /// The members with which this disk was compared before abandoning its rows, so that they have even its W=1 writes.
     compared: BTreeSet<NodeId>,
     /// The replication factors (N) in use, as a healthy member has reported them. This node cannot rely on its own
     /// registry, because the damaged block may hold a bucket's row.
@@ -60,7 +60,7 @@ impl LastingDamage {
         }
     }
 
-    /// Restarts the preparation for setting the rows aside, because the checks may have missed the member's absence.
+    /// Restarts the preparation for abandoning this disk's rows, whose checks may have missed a member's absence.
     pub(super) fn member_returned(&mut self) {
         self.preparation = None;
     }
@@ -114,10 +114,10 @@ impl AntiEntropyStep<'_> {
 
     /// Whether every acknowledged write survives without this disk's rows, and their refill can finish.
     fn may_lose_rows(&self, facts: &CodeFacts) -> bool {
-        // A refilling member counts as present: its refill may wait for this member, so waiting for it could deadlock.
+        // Count a refilling member as present: its refill may need this node, so waiting for it could deadlock.
         let is_confirmed = |trust| matches!(trust, Some(Trust::Sound | Trust::Filling));
         let is_present = |node| self.is_up(node) && is_confirmed(self.disk().trust_of(node));
-        // This node does not wait for hints whose handoff cannot finish. They go aside with its rows, and the failure
+        // Do not wait for hints that cannot be delivered. They are abandoned with this disk's rows, and the failure
         // budget covers them as part of that loss.
         is_confirmed(Some(self.disk().trust().trust()))
             && self.other_holders().all(is_present)

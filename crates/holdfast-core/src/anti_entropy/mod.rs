@@ -86,7 +86,7 @@ pub(crate) struct AntiEntropy {
     repairing_uploads: BTreeSet<Vec<u8>>,
     /// Members whose last comparison was not reported to them, because of undelivered hints or strays, or an I/O error (rule E8).
     unreported: BTreeSet<NodeId>,
-    /// How many comparisons with a member have met an I/O error on this disk since the last complete one without an error.
+    /// For each member, how many comparisons have met a local I/O error since the last complete, error-free one.
     failed_comparisons: BTreeMap<NodeId, u8>,
     /// Members that may lack chunks which this disk has but cannot read, because of lasting I/O errors or a corrupt index.
     unserved: BTreeSet<NodeId>,

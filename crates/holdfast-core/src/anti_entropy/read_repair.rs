@@ -48,12 +48,12 @@ pub(crate) struct ReadRepairOp {
     damaged: Vec<NodeId>,
     /// Homes that were sent the merged record and have not confirmed it.
     sent: Vec<NodeId>,
-    /// A home was sent the merged record, or this node's damaged copy was replaced.
+    /// The read repair has sent the merged record to a home, or has replaced this node's damaged copy.
     has_written: bool,
     /// A home that was up did not answer or confirm, or this node's damaged copy could not be
     /// replaced.
     is_partial: bool,
-    /// A home had no room for the merged record.
+    /// A home's disk was too full to store the record that the read repair has merged.
     lacks_room: bool,
     deadline_us: u64,
     /// When the repair began, in Unix milliseconds. All its reads are later, so its writes expire by this time (rule
@@ -111,7 +111,7 @@ impl ReadRepairOp {
         }
     }
 
-    /// Writes the merged record to every home that answered and differs.
+    /// Writes the read repair's merged record to every home that has answered with a different one.
     fn write_merged(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if step.is_outlived(self.content_ms) {
             self.is_partial = true;

@@ -19,7 +19,7 @@ use crate::types::ids::NodeId;
 /// milliseconds. Meanwhile the writes that the lost disk has confirmed end, and the news of their hints spreads.
 const GOSSIP_DELAY_MS: u64 = 60_000;
 
-/// The time between two samples of gossip, in milliseconds. A sample visits all members.
+/// The time between two checks of which members hold hints according to gossip, in milliseconds.
 const SAMPLE_EVERY_MS: u64 = 500;
 
 /// Which hints and strays have been delivered since one refilling member lost its disk.
@@ -29,7 +29,7 @@ struct Delivered {
     run: Option<u64>,
     /// The members that were seen without hints since the loss. Their later hints do not delay the refill.
     hints_of: BTreeSet<NodeId>,
-    /// This node was seen without strays once no hints delayed the refill any more. Hints can turn into strays.
+    /// This node had no strays at some time after the hints that delayed the refill (and can become strays) were gone.
     own_strays: bool,
 }
 
@@ -75,7 +75,7 @@ impl Delivered {
         );
         self.hints_of
             .extend(members.filter(|node| is_heard(*node) && !holders.contains(node)));
-        // Only an empty worklist of strays counts, because the finding that no home awaits them may predate the loss.
+        // Require zero strays, because the finding that no home needs them may predate the loss of the disk.
         let has_no_old_strays = self.own_strays || step.chunks().pieces().strays.count == 0;
         self.own_strays = has_no_old_strays && self.blocker(step).is_none();
     }

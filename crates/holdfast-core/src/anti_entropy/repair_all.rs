@@ -72,7 +72,7 @@ pub(crate) struct RepairAllOp {
     attempts: Vec<NodeId>,
     /// All members are being compared a second time, because some rows were still unreadable.
     is_rechecking: bool,
-    /// Since when only members that cannot be compared with have been left, in monotonic
+    /// Since when the repair on demand has waited only for members that it cannot compare with, in monotonic
     /// microseconds.
     idle_from_us: Option<u64>,
 }
@@ -251,7 +251,7 @@ impl RepairAllOp {
         }
         if let Some((space, range)) = step.anti_entropy.repair.take_damaged() {
             if step.fingerprints_mut().reread_damage(space, &range) {
-                // Queue the damaged range again, because one step may not have read all of it.
+                // Queue the damaged range again, because one reread may not have covered all of it.
                 step.anti_entropy.repair.note_damaged(space, &range);
             } else if space == Space::Rows {
                 let segments = step.fingerprints().segments_in(space, &range);

@@ -22,13 +22,13 @@ const FAILED_MAX: usize = 1_024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum KeyRepairOutcome {
-    /// All copies that could be read were equal.
+    /// The read repair found all readable copies of the key equal.
     Equal,
     /// Copies differed or were damaged, and are equal now.
     Repaired,
     /// The record is intact, but a full disk could not store its copy.
     NoRoom,
-    /// A home did not answer or did not confirm, or the damaged copy here could not be replaced.
+    /// The read repair failed: a home did not answer or confirm, or the damaged local copy could not be replaced.
     Failed,
 }
 

@@ -68,7 +68,7 @@ enum Stage {
     Fingerprints(usize),
     /// Reading the rows of a keyspace, after the segment that begins with this key.
     Rows(usize, Option<Vec<u8>>),
-    /// Reading the pieces that the store suspects of damage. Then the store runs this request, or the scrub ends.
+    /// The scrub reads the pieces that the store suspects of damage. Then it requests this next batch, or ends.
     Chunks(Option<ScrubRequest>),
     /// The store is running one step of the scrub. The wait for its completion has no timeout.
     AwaitingDisk,
@@ -262,7 +262,7 @@ impl ScrubOp {
             return self.read_piece(step, header, piece);
         }
         let Some(request) = next else { return self.finish(step) };
-        // Store the scrub's position only after its suspects were read. A repair on demand never resumes.
+        // Save the scrub's position only once the suspect pieces are checked. A repair on demand never resumes.
         if !self.is_on_demand
             && let Some(memory) = ScrubMemory::read(step.disk()).filter(|memory| memory.next != request.from)
         {

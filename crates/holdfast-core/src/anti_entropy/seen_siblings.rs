@@ -17,7 +17,7 @@ use crate::wire::LEVEL_OF_0_5;
 /// The most comparisons that begin at once when writes of bodies pause. Further members await their periodic turn.
 const COMPARISONS_MAX: usize = 8;
 
-/// For each member, the comparison that may prove that all its siblings were seen. Any failure removes the entry.
+/// For each member, the comparison that may prove that this node has seen all of the member's siblings.
 #[derive(Default)]
 pub(super) struct SeenSiblings(BTreeMap<NodeId, Progress>);
 
@@ -39,7 +39,7 @@ impl SeenSiblings {
         self.0.insert(member, progress);
     }
 
-    /// Drops the entry of a comparison that has not seen all rows. An entry that only waits for repairs stays.
+    /// Stops tracking a failed comparison with a member, unless it has covered all rows and only waits for repairs.
     pub(super) fn fail(&mut self, member: NodeId) {
         self.0
             .retain(|node, progress| *node != member || progress.are_rows_compared);

@@ -31,9 +31,9 @@ pub(crate) struct HeldChunk<'a> {
 #[derive(Default)]
 pub(crate) struct ChunkPage<'a> {
     pub(crate) chunks: Vec<HeldChunk<'a>>,
-    /// The chunks that are coded, or of which this disk still holds fragments.
+    /// The page's chunks that are erasure-coded, or of which this disk still holds fragments.
     pub(crate) coded: Vec<StoredChunk>,
-    /// The number of partitions that may have chunks which this page does not show.
+    /// The number of partitions that may have more chunks to hand over than this page contains.
     pub(crate) incomplete_partitions: u64,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct ChunkPage<'a> {
 /// Otherwise all members would wait for one receiver and a few sources, while the other disks were idle.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct ChunkWalk {
-    /// The unfinished partitions, the next one first, each with the last chunk that was read.
+    /// The partitions whose chunks are not all scanned, the next one first, each with the last chunk that was read.
     cursors: VecDeque<(Partition, Option<ChunkId>)>,
     page_length: usize,
     takes_turns: bool,

@@ -250,7 +250,7 @@ impl MakePieceOp {
         } else {
             piece.run(wanted.chunk_length, step.config().block_bytes)
         };
-        // Damaged parity is encoded anew and not fetched, because its source may still hold the same wrong bytes.
+        // Re-encode a damaged parity fragment instead of fetching it: another copy may have the same wrong bytes.
         let may_fetch = piece.is_parity() && !step.chunks().pieces().is_damaged(wanted.id);
         let to_gather = Wanted {
             partition,

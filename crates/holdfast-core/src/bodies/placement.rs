@@ -94,7 +94,7 @@ impl<'a> Placement<'a> {
         }
     }
 
-    /// The erasure code of the chunks, or `None` if their homes hold copies.
+    /// The erasure code of the chunks, or `None` if their homes hold full copies.
     #[must_use]
     pub const fn code(self) -> Option<Code> {
         self.code

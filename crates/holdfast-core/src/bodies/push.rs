@@ -25,7 +25,7 @@ pub(crate) struct PushChunk {
     body: Option<Bytes>,
     /// This disk's pieces of the chunk, which a distant home is asked to fetch. `None` once that has failed.
     offered: Option<Vec<StoredPiece>>,
-    /// Until when a home's answer that it is still fetching counts as progress. With a hung disk it would never end.
+    /// Until when a home's reply that it is still fetching the chunk counts as progress, in case its disk hangs.
     patient_until_us: u64,
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct ReadChunkOp {
     read: ReadChunk,
     /// The nodes that have not been asked for the chunk yet, the best one last.
     candidates: Vec<NodeId>,
-    /// The layout has changed, so the chunk may have moved to a node that has answered, and all are asked once more.
+    /// The layout changed during the read, so the chunk may have moved, and all nodes are asked once more.
     may_have_moved: bool,
     /// The nodes that owe an answer, and when each was asked.
     asked: Vec<(NodeId, u64)>,

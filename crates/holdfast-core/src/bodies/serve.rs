@@ -63,7 +63,7 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
             step.reply_about_piece(from, op, PieceReply::Confirmed(digests));
         }
         PieceRequest::Make(wanted, held) => {
-            // Only a salvage asks without holding a piece. It has found enough, so the shortage is over (rule R6).
+            // Only a salvage sends this request without holding a piece. The chunk then has enough pieces (rule R6).
             if held.is_empty() {
                 step.chunks_mut().pieces_mut().forget_shortage(wanted.id.chunk);
             }

@@ -72,7 +72,7 @@ pub(crate) struct StraysOp {
     page: Option<PieceHandover>,
     /// The number of rows that this pass has left on the worklist of strays.
     kept: u64,
-    /// The number of kept strays that a home still waits for, or that this pass could not offer to the homes.
+    /// The number of strays that this disk keeps because a home still needs them, or could not be asked in this pass.
     awaited: u64,
     has_dropped: bool,
     /// How many rows this node had added to the worklist when the pass began, and when the current page began.
@@ -111,7 +111,7 @@ impl StraysOp {
         }
     }
 
-    /// Reads the worklist's next page, removes the rows of chunks without strays, and offers the rest to their homes.
+    /// Reads the next page of the list of strays, removes stale entries, and hands the other chunks to their homes.
     fn next_page(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         let Some(from) = self.from.take() else {
             return self.finish(step);
@@ -156,11 +156,11 @@ impl StraysOp {
         Progress::Until(step.now().after_ms(1))
     }
 
-    /// Finishes a page of the worklist. Rows of dropped strays stay, so the next pass checks for further strays.
+    /// Finishes a page of the list of strays. A dropped stray stays listed, so the next pass checks its chunk again.
     fn end_page(&mut self, step: &mut ReplicaStep<'_>, outcome: &PageOutcome) {
         (self.page, self.has_dropped) = (None, self.has_dropped || outcome.dropped > 0);
         self.awaited += outcome.left;
-        // Keep the rows of abandoned chunks if a stray has arrived since the page was read, as it may complete one.
+        // Delist abandoned chunks only if no stray has arrived meanwhile, because it may make one of them readable.
         if step.chunks().pieces().strays.added == self.added_before[1] {
             let mut batch = Batch::default();
             for (partition, id) in &outcome.abandoned {

@@ -198,7 +198,7 @@ impl WriteStripeOp {
     /// Chooses a stand-in outside the stripe: in the zone, and then on the host, with the fewest of its fragments.
     fn next_stand_in(&self, step: &ReplicaStep<'_>) -> Option<NodeId> {
         let layout = step.layout();
-        // Stand-ins need a raised default: a member below format level 7 would not record the fragment as a stray.
+        // Use stand-ins only if the default N was raised to 5: below format level 7, members would not list the stray.
         if !layout.has_raised_default() || !self.write.settings.sloppy {
             return None;
         }
@@ -273,7 +273,7 @@ impl WriteStripeOp {
         for holder in &mut self.holders {
             holder.asked_us = step.timeouts_begin_us(self.id, holder.asked_us);
         }
-        // A gateway does not extend its deadline, so a forwarded write leaves its second half to a fallback to copies.
+        // A gateway does not extend its deadline, so reserve the second half of it for writing full copies instead.
         let is_urgent = !self.answered
             && matches!(self.origin, Origin::Forwarded { .. })
             && step.now().mono_us >= self.half_time_us;

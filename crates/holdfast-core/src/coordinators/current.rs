@@ -29,7 +29,7 @@ pub(super) enum Current {
     Known(Option<VersionRank>),
     /// The given version is current, unless a node that has not reported it holds its removal.
     Unconfirmed(VersionRank),
-    /// The current version is unknown: a node reported a newest version that proved removed or outdated.
+    /// The key's current version is unknown, because the newest one that a node reported proved removed or outdated.
     Hidden,
 }
 
@@ -93,7 +93,7 @@ pub(super) struct CurrentSearch {
     pub(super) question: VersionQuestion,
     /// The version that the last answers suggested as current, and that the next answers must confirm.
     candidate: Option<VersionRank>,
-    /// The largest number of homes that have answered any one query of this search.
+    /// The most homes that have answered any one query in this search for a key's current version.
     homes_max: usize,
 }
 

@@ -28,7 +28,7 @@ const GO_AHEAD_MS: u64 = NEXT_HOME_MS - NEXT_HOME_MS / 8;
 /// Extra ticks that a go-ahead allows if ticks run ahead of the clock, because other writes may use some meanwhile.
 const TICKS_ROOM: u64 = 1 << 16;
 
-/// Work that waits for a go-ahead.
+/// A forwarded write that waits for the forwarding node's go-ahead.
 #[allow(
     clippy::large_enum_variant,
     reason = "nearly all that is claimed is requests, and the operation around them is in a box already"
@@ -59,7 +59,7 @@ pub(crate) fn go_ahead_tick_max(step: &CoordinatorStep<'_>) -> Tick {
     Tick::from_millis(step.now().wall_ms.saturating_add(GO_AHEAD_MS))
 }
 
-/// Adds headroom to the tick for a go-ahead, because other writes may use ticks meanwhile.
+/// Raises the highest tick that a go-ahead will allow by a margin, because other writes may use ticks meanwhile.
 pub(crate) const fn with_room(tick: Tick) -> Tick {
     Tick(tick.0.saturating_add(TICKS_ROOM))
 }
@@ -115,7 +115,7 @@ impl Operation<CoordinatorLayer> for GoAheadOp {
         self.id
     }
 
-    /// Whether the write begins only with this go-ahead. An upload's completion that renews one has begun earlier.
+    /// Whether this go-ahead starts a write. An upload's completion that renews its go-ahead has started earlier.
     fn begins_when_granted(&self) -> bool {
         matches!(self.work, Some(WaitingWork::Request(_)))
     }

@@ -221,7 +221,7 @@ impl Operation<CoordinatorLayer> for LeaveHintsOp {
         self.next_wake(step)
     }
 
-    /// Restarts the hints in the new layout. A new home gets the record anyway (rule L5), but a remaining one does not.
+    /// Stores the hints anew after a layout change, which copies the record only to new homes (rule L5).
     fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
         let missed = Vec::from_iter(self.tally.with(Vote::Down));
         Self::spawn(step, &self.place, &self.copy, self.n, &missed, self.content_ms);

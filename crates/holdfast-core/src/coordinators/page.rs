@@ -132,7 +132,7 @@ fn merge(copies: &[&EncodedRecord]) -> EncodedRecord {
 /// The fetched rows of one shard that are not on the listing's page yet, and where the next fetch resumes.
 #[derive(Debug, Default)]
 pub(crate) struct ShardFeed {
-    /// The key at which the shard's next fetch begins.
+    /// The key at which the listing's next read of this shard begins.
     pub(crate) from: String,
     /// If set, the versions of the key `from` have been fetched down to this rank, and the next fetch resumes below it.
     pub(crate) below: Option<VersionRank>,
@@ -162,7 +162,7 @@ impl ShardFeed {
         self.ready.is_empty() && !self.exhausted
     }
 
-    /// Whether the shard's last fetch ended among tombstones, with fewer rows than the page may still need.
+    /// Whether the listing's last read of the shard ended among tombstones, with fewer rows than the page may need.
     pub(crate) fn is_held_up(&self, missing_count: usize) -> bool {
         self.is_among_tombstones && !self.exhausted && self.ready.len() < missing_count
     }
@@ -172,7 +172,7 @@ impl ShardFeed {
         self.ready.back().map(|(key, _)| key).or(self.reached.as_ref())
     }
 
-    /// Appends the fetched rows of the shard, and advances the point at which its next fetch begins.
+    /// Buffers the rows that a listing has read from the shard, and advances the shard's cursor.
     pub(crate) fn feed(&mut self, walk: MergedWalk) {
         self.ready.extend(walk.live);
         match walk.end {

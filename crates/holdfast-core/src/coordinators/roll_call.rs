@@ -60,7 +60,7 @@ pub(super) fn possible_holders(
     members.filter(|node| settings.sloppy || known.contains(node)).collect()
 }
 
-/// The header fields for the messages of a read: the version of the bucket's settings, and the salvage mark.
+/// The header fields of a read's messages: the version of the bucket's settings, and whether it is for a salvage.
 pub(super) fn about_read(settings: &BucketSettings, is_salvage: bool) -> About {
     About {
         settings_version: settings.version,

@@ -27,7 +27,7 @@ use crate::wire::request::ReadFault;
 /// The members' replies to a survey of their hints.
 pub(super) struct HintSurvey {
     pub(super) roll: RollCall,
-    /// Each answering member's report on the absences it has seen. Omits spares; `None` for a release before 0.4.0.
+    /// Each member's report of which members it has seen down. Omits spares; `None` for a release before 0.4.0.
     answers: BTreeMap<NodeId, Option<Testimony>>,
     holders: BTreeSet<(Partition, NodeId)>,
 }
@@ -41,7 +41,7 @@ impl HintSurvey {
         self.has_answered(node) && !self.holds_hints(node, partition)
     }
 
-    /// A member's report on its hints and the absences it has seen. `None`: it is silent, or older than 0.4.0.
+    /// A member's report of its hints and of the outages it has seen. `None`: it is silent, or older than 0.4.0.
     pub(super) fn testimony_of(&self, node: NodeId) -> Option<&Testimony> {
         self.answers.get(&node)?.as_ref()
     }
@@ -104,7 +104,7 @@ impl HintSurvey {
             let silent = [silent_homes, silent_others].concat();
             return (step.half()).is_none_or(|half| !half.has_restarted || half.is_guaranteed(&silent, copies));
         }
-        // At least half of the members must answer, because a majority beyond a network partition keeps its own hints.
+        // Require half of the members to answer, or a majority beyond a network partition could hold unseen hints.
         if 2 * self.answers.len() < storing_members(step).count() {
             return false;
         }
@@ -140,7 +140,7 @@ pub(super) struct HintSurveyOp {
     partitions: Vec<Partition>,
     /// The record that the get after the survey will read. `None` for a listing.
     place: Option<Box<Place>>,
-    /// The survey's results so far, and the read that follows it. `None` once that read has begun.
+    /// The members' reports of their hints so far, and the read that waits for them. `None` once that read has begun.
     pending: Option<(HintSurvey, NextRead)>,
 }
 
@@ -155,7 +155,7 @@ impl HintSurveyOp {
     ) {
         let left_ms = deadline_us.saturating_sub(step.now().mono_us) / 1_000;
         let mut roll = RollCall::new(step, settings, left_ms as u32);
-        // Survey spares too: a get may answer from a hint without proof, so it must not miss a newer hint on a spare.
+        // Ask spares about hints too: a get may answer from one hint alone, so it must not miss a newer one on a spare.
         let mut spares = step.layout().with_role(MemberRole::Spare);
         spares.retain(|spare| place.is_some() && step.is_up(*spare));
         roll.call(step, storing_members(step).chain(spares));

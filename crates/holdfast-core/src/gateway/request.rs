@@ -78,7 +78,7 @@ impl PendingRequest {
 pub(crate) enum RequestStage {
     /// The request waits for a lookup reply from the node `asked`, which is `None` while no node is reachable.
     Routing { lookup: Lookup, asked: Option<NodeId> },
-    /// The request waits for the answer of a node that can execute it.
+    /// The gateway has forwarded the request to a node, and waits for the answer.
     Forwarding(ForwardAttempt),
 }
 

@@ -68,7 +68,7 @@ impl RouteCache {
         }
     }
 
-    /// Whether the layout is known to have changed since the founding.
+    /// Whether the gateway knows that the layout has changed since the cluster was created.
     pub(super) const fn has_layout_changed(&self) -> bool {
         self.stamp.1 > LayoutStamp::FOUNDING.epoch
     }

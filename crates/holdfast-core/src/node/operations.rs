@@ -32,7 +32,7 @@ use crate::wire::operation::{Operation, OperationEvent, Progress};
 /// The most events that are queued for one suspended operation. Further replies are dropped, as the network may do.
 const REPLIES_WAITING_MAX: usize = 1_024;
 
-/// An operation of any part of the core.
+/// A running operation (a state machine) of any layer of the node.
 pub(super) enum AnyOperation {
     Replica(Box<dyn Operation<ReplicaLayer>>),
     Gc(Box<dyn Operation<GcLayer>>),
@@ -113,7 +113,7 @@ struct Running {
     waiting: VecDeque<OperationEvent>,
     /// The earliest time at which any record in the queued replies was read, in Unix milliseconds (rule G2).
     content_ms: u64,
-    /// When the suspended operation retries a load that the disk has refused.
+    /// When the suspended operation retries a read of rows that the overloaded disk has refused.
     load_again_us: Option<u64>,
 }
 

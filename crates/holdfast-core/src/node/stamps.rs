@@ -118,8 +118,9 @@ impl NodeDispatch<'_> {
             if !envelope.message.needs_same_layout() || self.is_stamp_ignored(&envelope.message) {
                 return Some(envelope);
             }
-            // Answer announcements and comparisons with only the stamp, because they go to all members at once. Other
-            // requests get the layout, because a read times out unless its coordinator has the layout soon (rule Q3).
+            // Answer start announcements and comparisons with only the layout's version: they go to all members at
+            // once. Other requests get the layout, because a read times out unless its coordinator has it soon (rule
+            // Q3).
             if matches!(envelope.message, Message::Announce { .. } | Message::Compare { .. }) {
                 self.send_stamp(from);
             } else {
@@ -135,7 +136,7 @@ impl NodeDispatch<'_> {
         self.fetch_layout(from);
         if matches!(&envelope.message, Message::Layout { op, ask } if *op == OpId::default() && matches!(**ask, LayoutRequest::Report))
         {
-            // Do not queue a request from `send_stamp`, because no operation awaits its reply.
+            // Drop a request that only conveys the sender's layout version, because no operation awaits its reply.
             return None;
         }
         let is_chunk = |envelope: &Envelope| match &envelope.message {
@@ -199,8 +200,8 @@ impl NodeDispatch<'_> {
         }
     }
 
-    /// Sends a `Report` request only to convey this node's stamp. A member that is ahead answers it with its layout, and one that
-    /// is behind fetches this node's. Every release with layouts does so.
+    /// Sends a `Report` request only to convey this node's layout version. A member that is ahead answers with its
+    /// layout, and one that is behind fetches this node's. Every release with layouts does so.
     fn send_stamp(&mut self, to: NodeId) {
         ask_about_layout(self.step.replica_mut(), to, OpId::default(), LayoutRequest::Report);
     }

@@ -140,8 +140,8 @@ impl Layouts<'_> {
             && !(layout.is_joint() || layout.is_moving_chunks() || self.state.have_homes_changed)
     }
 
-    /// Whether this node may hold pieces of the code before a conversion's step. No comparison covers those, and they
-    /// need not be on the worklist of strays, so a refill must wait for their handover (rule E8).
+    /// Whether this node may still hold pieces in the old erasure code of partitions under conversion. Comparisons and
+    /// the list of strays may miss those, so a refill must wait for their handover (rule E8).
     pub(crate) fn may_hold_unconverted(&self) -> bool {
         self.layout().has_conversion_step() && self.state.handover != HandoverStage::Done
     }
@@ -188,15 +188,15 @@ impl Layouts<'_> {
         }
     }
 
-    /// Begins a new layout: resets the vote and the throttle, and sets the stage at which the handover starts.
+    /// Switches to a new layout: resets this node's layout vote and rebalancing throttle, and restarts the handover.
     pub(crate) fn begin(&mut self, before: &Layout) {
         invariant!(
             self,
             self.layout().stamp() > before.stamp(),
             "rule L4: a node never returns to an older layout"
         );
-        // A sole member assumes that its empty disk is complete. If it has not voted for this layout, it
-        // must have lost a disk.
+        // A sole member takes its empty disk for complete. But if the new layout lacks its vote, it must have lost a
+        // disk, so it begins a refill.
         if before.members().len() == 1 && self.state.vote.accepted.is_none() {
             self.disk.begin_filling();
         }

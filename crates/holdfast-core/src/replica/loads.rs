@@ -1,8 +1,8 @@
-//! Which rows each kind of read in a [`Load`] covers (rule Q5). This code runs on any thread,
+//! Prefetches rows: defines which rows each kind of read in a [`Load`] covers (rule Q5). This code runs on any thread,
 //! without the node.
 //!
-//! It mirrors the reads of the replica's parts. The simulator's checker `LoadedFirst` names a read
-//! that is missing here.
+//! It mirrors the reads of the replica's parts. The simulator's checker `LoadedFirst` names a read that is missing
+//! here.
 
 use alloc::vec::Vec;
 use bytes::Bytes;

@@ -108,7 +108,7 @@ impl Replica {
         })
     }
 
-    /// Takes the incoming newer layout, once it is synced.
+    /// Returns a newer layout for this node to adopt, once that layout is synced to disk.
     pub(crate) fn take_synced_layout(&mut self) -> Option<Arc<Layout>> {
         self.layouts.take_synced(self.disk.synced())
     }

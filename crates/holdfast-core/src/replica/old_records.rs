@@ -25,7 +25,7 @@ use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, RecordCopy};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 
-/// A page of the records that a rollback has put aside. The default is an empty last page, for a deleted old copy.
+/// A page of records from a disk that proved to be an old copy. The default, an empty last page, is for a deleted copy.
 #[derive(Clone, Default, Debug)]
 pub struct OldRecords {
     rows: MovedRows,
@@ -125,7 +125,7 @@ impl OldRecordsOp {
     }
 
     fn merge(&mut self, step: &mut ReplicaStep<'_>) {
-        // Filter the old records at each attempt, because a home with complete data may have returned meanwhile.
+        // Filter the pre-rollback records at each retry, because a home with complete data may have returned meanwhile.
         (self.page.rows.records).retain(|(place, _)| step.disk().takes_old_record(place));
         match step.rows_mut().merge_moved(&self.page.rows) {
             Ok(()) => {

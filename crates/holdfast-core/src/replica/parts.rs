@@ -132,7 +132,7 @@ impl<'a, T: Parts<'a>> Step<'a> for T {
     }
 }
 
-/// Gives each part a [`Step`], by the path from that part down to [`Io`].
+/// Implements [`Step`] for each part of the replica, given the path of fields from that part down to [`Io`].
 macro_rules! impl_step {
     ($($part:ident: $($below:ident).+;)+) => {$(
         impl<'a> Step<'a> for $part<'a> {

@@ -36,7 +36,7 @@ pub struct Reconciled {
     /// Keys whose record names a body that is gone. They fail to read, or they were deleted. In the system bucket
     /// their records are removed, because an unreadable entry would keep the whole registry in doubt.
     pub without_body: BTreeSet<ObjectKey>,
-    /// Keys whose last record is gone. They are missing, or have an earlier value.
+    /// Keys whose latest record did not survive the damage. They are now missing, or have an earlier value.
     pub without_record: BTreeSet<ObjectKey>,
 }
 

@@ -13,7 +13,7 @@ pub(crate) const END: [u8; 32] = [0xff; 32];
 pub(crate) enum ScannedRow<'row> {
     Sound(&'row [u8]),
     Damaged,
-    /// Damage hides which rows there are, from here to the next partition.
+    /// Damage makes even the keys unreadable, from this point of the scan to the next partition.
     Hidden,
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn scan_skipping_corruption(
 ) -> Result<(), ReadError> {
     let (mut from, mut by_partition) = (from.to_vec(), false);
     loop {
-        // After an unlocated failure, scan each partition alone, because the damage may lie far ahead.
+        // After damage at an unknown key, scan one partition at a time, because the damage may lie far ahead.
         let next = next_partition(&from);
         let until = next.as_deref().filter(|next| by_partition && *next < to).unwrap_or(to);
         let mut stops = false;

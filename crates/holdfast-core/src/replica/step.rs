@@ -424,7 +424,7 @@ pub(crate) struct Loads {
     /// Each pending load with its waiter and its start time, in monotonic microseconds.
     waiters: BTreeMap<LoadToken, (LoadWaiter, Arc<Load>, u64)>,
     last: LoadToken,
-    /// Periodic work starts no load before this time. It is `u64::MAX` while one runs, so that there is at most one.
+    /// Periodic work prefetches no rows before this time. `u64::MAX` while a prefetch runs, so there is at most one.
     due_work_us: u64,
 }
 

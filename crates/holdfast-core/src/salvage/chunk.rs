@@ -96,7 +96,7 @@ impl Task for ChunkTask {
             Err(outcome) => return Next::Answer(outcome),
         };
         let spare_count = self.census.spare_count().filter(|_| !self.offer.has_failed_read);
-        // A chunk that lacks any piece is fragile: the cause may be that all listed pieces are damaged.
+        // Treat a chunk that lacks any piece as at risk, because all of its remaining pieces may be damaged.
         let is_fragile = spare_count.is_none() || !self.census.is_complete(placement);
         match &self.stage {
             Stage::CountingHomes if is_fragile => {

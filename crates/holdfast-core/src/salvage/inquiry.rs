@@ -28,16 +28,16 @@ pub(super) enum Next {
 
 /// The state machine that handles one record or chunk which a salvage offers.
 pub(super) trait Task: Send + 'static {
-    /// Decides the first step for the offer. Called at the start, and again in each new layout.
+    /// Decides the first action for a salvaged record or chunk. Called at the start, and again in each new layout.
     fn begin(&mut self, step: &ReplicaStep<'_>) -> Next;
 
-    /// Sends the request of the task's current stage to a member.
+    /// Sends the salvage's current request about its record or chunk to a member.
     fn ask(&self, step: &mut ReplicaStep<'_>, member: NodeId, op: OpId);
 
     /// Records a member's reply. Returns false if the member is busy, and must be asked again.
     fn take_reply(&mut self, from: NodeId, reply: Message) -> bool;
 
-    /// Decides the next step for the offer, once each queried member has answered, is down or has timed out.
+    /// Decides the salvage's next action, once each queried member has answered, is down or has timed out.
     fn conclude(&mut self, step: &ReplicaStep<'_>) -> Next;
 }
 

@@ -50,7 +50,7 @@ impl<'a> OldSource<'a> {
     #[must_use]
     pub fn new(rows: &'a dyn OldRows, layout: Arc<Layout>) -> Self {
         let in_use_ms = |bound: Tick| Clock::start(bound).last_run_ms().unwrap_or(0);
-        // Cap contact times at the disk's tick bound, as an old copy hears gossip but never raises that (rule S1).
+        // Date the disk's last contacts no later than its own last write, as an old copy still hears gossip (rule S1).
         let own_bound = meta_row(rows, TICK_BOUND_KEY).and_then(|row| decode_tick_bound(&row).ok());
         let heard = meta_row(rows, HEARD_KEY)
             .map(|row| bounds_heard_in(&row))

@@ -56,7 +56,7 @@ enum Verdict {
     Returns,
 }
 
-/// What the members have answered about the key of an old record.
+/// The members' answers about a key, from which a salvage decides whether to restore an old disk's record.
 struct Evidence<'a> {
     offer: &'a RecordOffer,
     settings: BucketSettings,

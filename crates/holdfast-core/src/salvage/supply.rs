@@ -74,7 +74,7 @@ impl SupplyTask {
         })
     }
 
-    /// The piece that a member is asked to rebuild. A stray's holder refuses, but learns that the chunk is readable.
+    /// The piece that a salvage has a member rebuild. A stray's holder refuses, but learns that the chunk is readable.
     fn piece_for(&self, placement: Placement<'_>, member: NodeId) -> Option<Piece> {
         placement
             .piece_of(member)

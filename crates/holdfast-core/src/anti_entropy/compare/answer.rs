@@ -132,7 +132,7 @@ pub(crate) fn serve_compare(
         }
         let unread = segments_to_read(step, peer, range, true);
         if !unread.is_empty() {
-            // Answer as soon as a part of the range is read, or other comparisons of these segments could starve us.
+            // Answer once part of the range has fingerprints, or other comparisons could delay the answer for ever.
             if split_at_unread(step, peer, range).is_none() {
                 step.chunks_mut().read_segments(&unread);
             }
@@ -142,8 +142,8 @@ pub(crate) fn serve_compare(
     Some(compare_range(step, peer, what, range, theirs))
 }
 
-/// Answers for the part of a range whose chunk fingerprints are computed, because the peer would time out before a long
-/// range is read. The rest is marked as unknown, which makes the peer ask again.
+/// Answers a comparison for the start of a range, whose chunk fingerprints are known. The peer would time out before a
+/// long range is read, so the rest is marked as unknown, which makes the peer ask again.
 fn split_at_unread(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Comparison> {
     let mut unread = *segments_to_read(step, peer, range, true).first()?;
     // Split only between partitions for a peer before 0.4.0, which would reread a partition's rest after each split.
@@ -179,9 +179,9 @@ fn compare_range(
     if own == theirs {
         return Ok(Comparison::Equal);
     }
-    // If the asker lacks over a quarter of the rows, all subranges would differ, so the rows are listed instead.
+    // If the peer lacks over a quarter of the rows, all subranges would differ, so list the rows instead.
     let lacks_many = own.count > theirs.count.saturating_add(own.count / 4) || theirs.is_unknown();
-    // Avoid long lists of chunks: the asker only sends its own, so it skips the subranges in which it has none.
+    // Avoid long chunk lists: the peer only pushes chunks, so it skips the subranges in which it has none.
     let listed_max = theirs.count.saturating_mul(LISTED_AT_ONCE).min(ROWS_MAX as u64);
     let may_list = what != ComparisonSubject::Chunks || own.count <= listed_max;
     if own.count <= LISTED_AT_ONCE || lacks_many && may_list {

@@ -42,7 +42,7 @@ pub(super) use survey::GatherFault;
 /// A piece's read is resent after this multiple of its timeout, in case it was lost. The holder merges duplicates.
 const RESEND_AFTER_HEDGES: u64 = 6;
 
-/// How long a plan that needs several reads waits for a running survey to find a better one, in microseconds.
+/// How long a chunk's read waits, in microseconds, for members to report pieces that would save it several fetches.
 const PATIENCE_US: u64 = 100_000;
 
 /// The range of a chunk that is to be gathered from its pieces.
@@ -86,7 +86,7 @@ pub(super) struct Gather {
     sources: Vec<Source>,
     /// The pieces that no plan may use, because they are damaged or cannot be read.
     unusable: Vec<(NodeId, Piece)>,
-    /// Some unusable pieces may be sound, so a failure does not prove that the chunk is lost.
+    /// Some pieces that this read cannot use may be intact, so its failure does not prove that the chunk is lost.
     has_doubts: bool,
     has_met_conflict: bool,
     /// The slow members, whose pieces are read only if the other members' pieces do not suffice.
@@ -94,7 +94,7 @@ pub(super) struct Gather {
     hedges: u32,
     reads: Vec<SentRead>,
     survey: Survey,
-    /// The plan whose fragments the codec is assembling.
+    /// The set of fetched fragments from which the erasure codec is assembling the wanted range.
     assembling: Option<Plan>,
     mismatched: Vec<Vec<(NodeId, Piece)>>,
 }
@@ -301,8 +301,8 @@ impl Gather {
         }
     }
 
-    /// Adds the pieces that a member has reported in a survey. Pieces from earlier passes stay, because a failed read
-    /// of one shows that pieces are moving.
+    /// Adds the pieces of the chunk that a member reports to hold. Pieces that it reported earlier stay, because a
+    /// failed read of one shows that pieces are moving.
     fn take_held(&mut self, step: &mut ReplicaStep<'_>, node: NodeId, held: HeldPieces) {
         if held.is_busy {
             self.survey.note_disturbance();

@@ -29,7 +29,7 @@ pub(super) struct Fetch {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Plan {
     pub(super) fetches: Vec<Fetch>,
-    /// The stripe from which the fetched bytes are assembled, or `None` if a single fetch returns the result.
+    /// The erasure-coded stripe from which the wanted range is assembled, or `None` if one fetch returns the range.
     pub(super) stripe: Option<Stripe>,
 }
 
@@ -62,7 +62,7 @@ impl Source {
 /// A rebuild tries each set of parity fragments this often, because a mismatch may come from this node's memory.
 const ATTEMPTS_MAX: usize = 2;
 
-/// Plans the reads of a chunk's range, and avoids the parity that has given wrong bytes.
+/// Chooses the pieces to read for a chunk's range, avoiding parity fragments that have failed a checksum.
 pub(super) struct Planner<'a> {
     /// The wanted range within the chunk. It is empty only if the chunk is.
     pub(super) range: Range<u32>,
@@ -70,13 +70,13 @@ pub(super) struct Planner<'a> {
     pub(super) or_parity: Option<Piece>,
     pub(super) chunk_length: u32,
     pub(super) block_bytes: u32,
-    /// The choices of parity whose result did not match the checksums.
+    /// The sets of parity fragments from which a rebuild gave bytes that did not match the chunk's checksums.
     pub(super) mismatched: &'a [Vec<(NodeId, Piece)>],
 }
 
 impl Planner<'_> {
-    /// Returns the plan with the fewest reads, and takes the first of equal sources. It never combines pieces with
-    /// different checksums, and prefers the checksums that most pieces have (rule E4).
+    /// Chooses the fewest reads that yield the chunk's range, preferring earlier `sources`. It never combines pieces
+    /// with different checksums, and prefers the checksums that most pieces have (rule E4).
     pub(super) fn plan(&self, sources: &[Source]) -> Option<Plan> {
         let digests: BTreeSet<_> = sources.iter().filter_map(|source| source.digest).collect();
         if digests.len() < 2 {

@@ -15,7 +15,7 @@ use crate::wire::message::{Message, OpId};
 use crate::wire::operation::RESEND_MS;
 use crate::wire::piece_message::PieceRequest;
 
-/// A survey counts a member as away after this many unanswered requests.
+/// The search for a chunk's pieces counts a member as unreachable after this many unanswered requests.
 const QUESTIONS_MAX: u32 = 4;
 
 /// A survey's pause after a pass during which pieces were changing, in milliseconds. It doubles each time.
@@ -31,9 +31,9 @@ pub(crate) enum GatherFault {
     Short,
     /// These members are unreachable, and may hold the missing pieces.
     Away(Vec<NodeId>),
-    /// Some pieces cannot be read or do not fit together, and may yet be sound.
+    /// Some pieces of the chunk are unreadable or inconsistent, but the chunk is not proven lost.
     Unreadable,
-    /// The pieces kept changing, or their disks were overloaded.
+    /// The chunk's pieces were being written or removed during every search, or their disks were overloaded.
     Busy,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct Survey {
     away: Vec<NodeId>,
     /// A piece of the chunk has changed during or since the survey's latest pass.
     is_disturbed: bool,
-    /// The survey's latest pass has ended, and its result has not been evaluated yet.
+    /// The latest poll of all members for the chunk's pieces has ended, and its result is not evaluated yet.
     is_over: bool,
     disturbed_passes: u32,
     /// The consecutive passes during which no piece changed, and how many of them in a row every member has answered.
@@ -121,7 +121,7 @@ impl Survey {
         }
     }
 
-    /// Notes that a piece was changing or missing when it was read, so that the survey's answers so far prove nothing.
+    /// Notes that a piece was changing or missing when read, so the reports so far cannot prove the chunk lost.
     pub(super) const fn note_disturbance(&mut self) {
         self.is_disturbed = true;
     }

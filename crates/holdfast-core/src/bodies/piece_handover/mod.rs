@@ -36,8 +36,8 @@ use crate::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest, WantedPi
 /// The most chunks in one page that is offered to their homes.
 pub(crate) const CHUNKS_MAX: usize = 128;
 
-/// A request is sent this often before its member is skipped for this page. That takes most of a minute, because
-/// clients go first at the member's disk, and one unfinished page repeats a whole walk.
+/// How often a request is sent before its member is skipped for this page of chunks. That takes most of a minute,
+/// because the member's disk serves clients first, and one unfinished page repeats the scan of all chunks.
 const QUESTIONS_MAX: u32 = 16;
 
 /// The limit of the exponential backoff between two sendings of a request, in milliseconds.
@@ -55,7 +55,7 @@ const MAKE_WAIT_MS: u64 = 3_000;
 /// The pause after a home has said that it is busy, in milliseconds. It doubles up to 64 times that.
 const BUSY_PAUSE_MS: u64 = 20;
 
-/// A home that answers that it is busy this often in a row is skipped for the rest of the page.
+/// A home that answers "busy" this often in a row is skipped for the rest of the page of chunks.
 const REFUSALS_MAX: u32 = 30;
 
 /// Whether a chunk has nothing to do with erasure codes: its homes keep copies, and this disk has no fragment of it.
@@ -63,25 +63,25 @@ pub(crate) fn is_plain_copy(placement: Placement<'_>, chunk: &StoredChunk) -> bo
     placement.code().is_none() && chunk.pieces.iter().all(|stored| stored.piece == Piece::Copy)
 }
 
-/// How much of the work on a page of chunks a [`PieceHandover`] does.
+/// Whether a [`PieceHandover`] restores the missing pieces on all homes or on one, or only counts them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Scope {
-    /// All homes make their pieces, and strays are dropped.
+    /// All homes fetch or rebuild their missing pieces, and then this disk drops its strays.
     Everything,
-    /// No piece is made. Only the bytes of the missing pieces are counted.
+    /// A dry run, which only counts the bytes of the pieces that homes lack.
     Count,
-    /// Only the given home makes its pieces, and no stray is dropped.
+    /// Only the given home fetches or rebuilds its missing pieces, and this disk keeps its strays.
     Home(NodeId),
 }
 
 /// The result of offering one page of chunks to their homes.
 #[derive(Default)]
 pub(crate) struct PageOutcome {
-    /// The number of chunks that are unfinished, and must be offered to their homes again.
+    /// The number of chunks whose handover to their homes is unfinished, and must be retried.
     pub(crate) left: u64,
     /// The object keys of the unfinished chunks, for the report of a repair on demand.
     pub(crate) left_keys: Vec<ObjectKey>,
-    /// A home that keeps some of the page's chunks from being finished.
+    /// A home for which the handover of some chunks is still waiting.
     pub(crate) waits_for: Option<NodeId>,
     /// Bytes of the pieces that homes still lack.
     pub(crate) lacking_bytes: u64,
@@ -100,9 +100,9 @@ enum Stage {
     Drop,
 }
 
-/// The flow control for one home, from how it has lately answered requests to make pieces.
+/// The flow control for one home, which adapts to its answers to requests to fetch or rebuild pieces.
 struct Pace {
-    /// How many pieces the home is asked to make at once.
+    /// How many pieces the home is asked to fetch or rebuild concurrently.
     window: usize,
     silences: u32,
     refusals: u32,
@@ -127,10 +127,10 @@ pub(crate) struct PieceHandover {
     stamp: LayoutStamp,
     offers: Vec<Offer>,
     stage: Stage,
-    /// The members that have yet to answer the current stage's request, and how often that request was sent.
+    /// The members that have yet to answer the piece handover's current request, and how often it was sent.
     awaited: BTreeSet<NodeId>,
     questions: u32,
-    /// The members that were given up in the current stage, because they are down, silent or refusing.
+    /// The members that the piece handover skips in its current phase, because they are down, silent or refusing.
     silent: BTreeSet<NodeId>,
     paces: BTreeMap<NodeId, Pace>,
     outcome: PageOutcome,
@@ -207,7 +207,7 @@ impl PieceHandover {
             self.stage = Stage::Make;
         }
         if self.stage == Stage::Make && (self.scope == Scope::Count || self.has_made_all(step)) {
-            // Mark unreadable chunks as short only now, because that mark would have kept the other homes from trying.
+            // Mark unreadable chunks as lacking pieces only now, or the other homes would not have tried a rebuild.
             for offer in self.offers.iter_mut().filter(|offer| offer.is_unreadable) {
                 offer.is_unreadable = offer.shortage.is_none();
                 offer.shortage = Some(Shortage::Unexplained);
@@ -313,7 +313,7 @@ impl PieceHandover {
                 continue;
             }
             if home.state != HomeState::Lacks {
-                // The home has a long queue or is silent. Only the first piece counts, so one batch is one timeout.
+                // The home is slow or silent. Count one timeout for the whole batch of pieces, not one for each.
                 (pace.window, pace.silences) = (WINDOW_MIN, pace.silences + u32::from(making == 1));
             }
             (home.state, wake_us) = (
@@ -341,7 +341,7 @@ impl PieceHandover {
             MakeOutcome::Pending => return,
             MakeOutcome::Confirmed(digest) => HomeState::Confirmed(digest),
             MakeOutcome::Unconfirmed => HomeState::Holds,
-            // The refusals of one window count as one. Release 0.3.0 has no queue, and refuses all but four pieces.
+            // Back off only once for a batch of refusals. Release 0.3.0 has no queue, and refuses all but four pieces.
             MakeOutcome::Refused(Refusal::Overloaded) if step.now().mono_us < pace.not_before_us => HomeState::Lacks,
             MakeOutcome::Refused(Refusal::Overloaded) => {
                 pace.window = WINDOW_MIN;
@@ -352,7 +352,7 @@ impl PieceHandover {
             // Give up a home that is full or abstains, because it would refuse every further piece.
             MakeOutcome::Refused(Refusal::DiskFull | Refusal::Abstains) => return self.give_up(from),
             MakeOutcome::Short => {
-                // Record the shortage now, because by the page's end a salvage may have supplied the chunk.
+                // Record now that the chunk lacks pieces, because a salvage may supply them before this page ends.
                 step.chunks_mut().pieces_mut().note_short(chunk);
                 offer.shortage = Some(Shortage::Unexplained);
                 HomeState::Unknown
@@ -363,7 +363,7 @@ impl PieceHandover {
                 (offer.shortage, offer.is_out_of_reach) = (Some(Shortage::Unexplained), true);
                 HomeState::Unknown
             }
-            // Only a serving member may skip an unreadable chunk: the errors may end, and an upload may yet name it.
+            // A leaving member must not skip an unreadable chunk: the errors may end, and an upload may yet use it.
             MakeOutcome::Refused(Refusal::Damaged) if step.layout().is_serving(step.me()) => {
                 offer.is_unreadable = true;
                 HomeState::Unknown
@@ -378,7 +378,7 @@ impl PieceHandover {
         }
     }
 
-    /// The keys and parts of the chunks with too few pieces, except in deleted buckets, where nothing names them.
+    /// The object keys and part ids of the chunks with too few pieces, except those of deleted buckets.
     fn short_parts(&self, step: &ReplicaStep<'_>) -> Vec<(Place, PartId)> {
         let short = self.offers.iter().filter(|offer| offer.shortage.is_some());
         let headers = short.map(|offer| &offer.chunk.header);
@@ -409,7 +409,7 @@ impl PieceHandover {
                 let is_unnamed = offer.shortage != Some(Shortage::Named) && 2 * silent_count < asked.len().max(1);
                 offer.shortage = is_unnamed.then_some(Shortage::Unnamed);
             } else if offer.is_unreadable {
-                // An unreadable chunk may become readable again, so it is not abandoned.
+                // Never treat an unreadable chunk as abandoned garbage, because it may become readable again.
                 let is_unnamed = offer.shortage != Some(Shortage::Named) && silent_count == 0;
                 offer.shortage = is_unnamed.then_some(Shortage::Unnamed);
             } else if offer.shortage == Some(Shortage::Named) {

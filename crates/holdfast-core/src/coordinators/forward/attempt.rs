@@ -39,7 +39,7 @@ pub(crate) struct ForwardAttempt {
     deadline_us: u64,
     /// The highest tick that any go-ahead for this write has allowed.
     granted_up_to: Tick,
-    /// The highest tick that was granted to homes before the current one.
+    /// The highest tick that go-aheads have allowed to the homes that got this write before the current one.
     granted_before: Tick,
     /// When the current home's go-ahead ends, in monotonic microseconds, or 0 if the home has none. No other home is
     /// tried before that time.
@@ -132,7 +132,7 @@ impl ForwardAttempt {
         is_granted
     }
 
-    /// Records that the current home has refused the write unchanged, so the next home need not supersede its ticks.
+    /// Records that the current home refused the write and stored nothing, so the next home has nothing to supersede.
     pub(crate) fn refused(&mut self) {
         (self.granted_up_to, self.was_refused) = (self.granted_before, true);
     }

@@ -257,7 +257,7 @@ impl GetOp {
                 stand_ins.extend(self.stand_ins.seat(step, partition, &mut self.tally, &[home]));
             }
         }
-        // Let new homes act as stand-ins too, because the stand-in that stored a write may have become a home since.
+        // During a layout change, count new homes as stand-ins too: a write's stand-in may have become a home since.
         self.tally.seat_homes_of_other_set();
         stand_ins.dedup();
         for node in stand_ins {

@@ -118,7 +118,7 @@ impl GetOp {
         if self.is_written_on_this_side(step, survey) && !self.is_older_than_former_home(survey) {
             return None;
         }
-        // Fail if one home stands in for another: no member was left to store hints, and the proof relies on hints.
+        // Fail the get if one home stands in for another: then nobody stored hints, so missed writes left no trace.
         if (self.tally.stand_ins(Vote::Yes)).any(|(_, node)| self.tally.homes().any(|home| home == node)) {
             return Some(self.unreachable_fault());
         }
@@ -152,7 +152,7 @@ impl GetOp {
         let (layout, partition, n) = (step.layout(), self.place.partition, self.settings.copies());
         let homes = Vec::from_iter(layout.old_homes(partition, n));
         let owed_by = |node: NodeId, record: &Record| match survey.testimony_of(node) {
-            // With versions, trust any member's reply: even a former home answers such a search from its hints alone.
+            // When seeking the current version, trust the report: even a former home answers from its hints only.
             Some(testimony) if self.versions.is_some() => Some(&testimony.owed),
             Some(testimony) => (!testimony.hinted.is_empty() && record.context().includes(&testimony.hinted))
                 .then_some(&testimony.owed),

@@ -63,14 +63,14 @@ struct ShardFetch {
     walks: Vec<CopyWalk>,
     /// How many copies of the shard have answered in this fetch.
     answer_count: usize,
-    /// Where the first copy's scan ended, and the digest of its rows.
+    /// Where the listing's scan of the shard's first replica ended, and the digest of the rows that it found.
     known: Option<(WalkEnd, Digest)>,
     /// The state of reconciling the copies' scans. Set only in a bucket with versions, if the scans differ.
     settling: Option<VersionWalks>,
 }
 
 impl ShardFetch {
-    /// Processes a stage's replies about the shard. Returns whether some keys need follow-up queries.
+    /// Reconciles the replicas' listings of the shard. Returns whether some keys need follow-up queries.
     fn needs_questions(&mut self, kind: WalkKind) -> bool {
         match &mut self.settling {
             Some(settling) => settling.settle(),
@@ -352,7 +352,7 @@ impl ListOp {
     fn walk(&self) -> ShardWalk {
         let mut shards = u32::from(self.list.settings.shards).max(1);
         if self.kind() == WalkKind::Versions || self.list.scope.shard.is_some() {
-            // A single shard may fill the page, so the page is divided only among the shards being fetched.
+            // One shard may fill the whole page here, so divide the page size only among the shards being fetched.
             shards = self.fetch.len().max(1) as u32;
         }
         let wanted = self.page.missing() as u32;

@@ -78,7 +78,7 @@ impl ListOp {
         let is_home = |node: &NodeId| step.layout().is_home(*node, partition, settings.copies());
         let (mut copies, mut holders): (Vec<NodeId>, Vec<NodeId>) = members.into_iter().partition(is_home);
         if self.is_salvage() {
-            // If no home is left, scan this node's own rows, so that the listing can continue with the other shards.
+            // If no home is left, a salvage lists this node's own rows, so that it can go on with the other shards.
             let may_hold = |node| (self.whole.iter()).any(|whole| !whole.survey.holds_no_hints(node, partition));
             copies.extend(holders.iter().filter(|node| may_hold(**node)));
             let can_walk = self.can_be_asked(step, shard, step.me()) && !self.silent_holders.contains(&step.me());
@@ -97,7 +97,7 @@ impl ListOp {
         Ok(copies)
     }
 
-    /// Defers a whole listing's requests to homes if the same stage also queries hint holders.
+    /// Makes a listing that is a whole read defer its requests to homes until the holders of hints have answered.
     pub(super) fn defer_homes(&mut self, step: &CoordinatorStep<'_>) {
         let Some(mut whole) = self.whole.take() else { return };
         let [mut first, mut second]: [BTreeMap<NodeId, Vec<usize>>; 2] = Default::default();
@@ -120,7 +120,7 @@ impl ListOp {
         self.whole = Some(whole);
     }
 
-    /// Makes the deferred requests to homes the pending ones. Returns whether there are any.
+    /// Resumes the listing's requests to homes, which waited for the holders of hints. Returns whether there are any.
     pub(super) fn resume_deferred(&mut self) -> bool {
         if let Some(whole) = &mut self.whole {
             self.asked = core::mem::take(&mut whole.deferred);

@@ -61,7 +61,7 @@ impl IncomingPut {
         })
     }
 
-    /// The version whose record the write changes.
+    /// The id of the object version that this write creates or changes.
     pub(crate) fn version(&self, step: &CoordinatorStep<'_>) -> VersionId {
         let Self { put, request, .. } = self;
         if step.is_planted(Planted::VersionIdIgnoresContent)
@@ -235,7 +235,7 @@ impl PutOp {
             .cloned();
         let is_known = earlier.is_some() || step.rows().replaced_writes().find(self.request.id).is_some();
         if is_known && !step.disk().trust().is_confirmed() {
-            // Fail the retry: this disk is not trusted yet, so only other homes know the earlier attempt's outcome.
+            // Fail the retry: this disk may be an old copy, so only other homes know the earlier attempt's outcome.
             self.fail(step, WriteFault::TimedOut { needed: 1, synced: 0 });
             return Err(NotBegun::Answered);
         }

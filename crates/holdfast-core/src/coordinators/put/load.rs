@@ -20,7 +20,7 @@ use crate::wire::request::{Put, PutValue, WantedBodies, WriteFault};
 /// How often a write that waits for its rows checks whether the disk has stalled, in milliseconds.
 const POLL_MS: u64 = 100;
 
-/// What becomes of a write once its rows are in memory.
+/// How a write continues once its key's rows have been loaded from disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Resume {
     /// The write is routed again, because another home may have become the better coordinator.
@@ -76,7 +76,7 @@ impl CoordinatorStep<'_> {
             ..rows
         };
         let place = incoming.place(self);
-        // Load all bodies of a version: an earlier attempt, perhaps with another request id, is resent with its body.
+        // For a version with an id, load every body: an earlier attempt at the put may have to be resent with its body.
         let bodies = if place.version.is_null() {
             rows.bodies
         } else {

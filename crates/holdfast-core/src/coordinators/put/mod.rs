@@ -362,7 +362,7 @@ impl PutOp {
         } else if let Some(sibling) = record.find(self.sibling.dot) {
             alone.put(&self.own_context, sibling.clone());
         } else {
-            // The put's own sibling is missing if it was imported, and a higher one superseded it at once (rule M2).
+            // The record lacks this put's sibling if that is an imported one which a higher one superseded (rule M2).
             alone.put(&self.own_context, self.own_sibling());
         }
         let bodies = bodies.into_iter().filter(|(dot, _)| *dot == self.sibling.dot).collect();
@@ -432,7 +432,7 @@ impl PutOp {
                 if usize::from(written.stands_for) >= self.fan_out.stand_ins.owed_by(from).len() {
                     self.fan_out.stand_ins.count_stored(step, &mut self.fan_out.tally, from);
                 }
-                // A later round that the home does not report as a sibling has replaced this put, so stop fanning out.
+                // Stop further fan-outs if the home's context shows that a later Paxos round has replaced this put.
                 if written.beyond.is_none()
                     && written.higher.is_none()
                     && round_tick(&written.context) > self.sibling.dot.tick

@@ -31,7 +31,7 @@ impl PutOp {
         let request = &self.request;
         let (receiver, received_ms) = match request.origin {
             Origin::Forwarded { by, received_ms, .. } => (by, received_ms),
-            // Use no nonce if no other home had a go-ahead, because there is nothing to deduplicate.
+            // A blind write that no other home may have begun has no duplicate attempts, and so needs no nonce.
             _ if request.is_blind && request.granted_up_to == Tick(0) => return None,
             _ => (step.me(), request.content_ms),
         };
@@ -133,7 +133,7 @@ impl PutOp {
         copy: LocalCopy,
         context: Option<&Context>,
     ) -> Result<(), NotBegun> {
-        // Check the lock fence first, because it also drops writes that no client has seen or overwritten.
+        // Check the object lock's fence before confirming the retry: the fence also drops writes that nobody overwrote.
         self.refuse_if_fenced(step, &copy.record, &Context::new())?;
         let bodies = step
             .hints()
@@ -190,7 +190,7 @@ impl PutOp {
         };
         let beyond = self.fan_out.beyond.clone().unwrap_or_default();
         let alive = copy.record.siblings().iter().any(|sibling| beyond.covers(sibling.dot));
-        // Never confirm a version with an id: its other attempt may rank below versions that the homes have reported.
+        // Fail an overwritten put of a version id: its other attempt may rank below versions that homes have reported.
         if alive || !self.place.version.is_null() || !copy.record.context().includes(&beyond) {
             return self.fail(step, timed_out_write(&self.fan_out.tally));
         }

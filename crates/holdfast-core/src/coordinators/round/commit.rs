@@ -32,7 +32,7 @@ pub(super) struct CommitOp {
     id: OpId,
     commit: RoundRequest,
     about: About,
-    /// The context of the record that the round has chosen.
+    /// The causal context of the record that the Paxos round has decided on.
     context: Context,
     siblings: u32,
     body_bytes: usize,

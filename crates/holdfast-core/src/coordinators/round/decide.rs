@@ -24,7 +24,7 @@ use crate::wire::round_message::{AcceptorCopy, PrepareReply, Proposal};
 /// A proposal that inherits this many receipts from earlier rounds accepts no new write, so that it stays small.
 const INHERITED_MAX: usize = 128;
 
-/// A proposal takes no further write once the bodies of its versions have this many bytes.
+/// A Paxos proposal admits no further write once the bodies of its object versions have this many bytes.
 const VERSIONS_BYTES_MAX: usize = 1 << 20;
 
 /// The result that a write returns if the proposal is chosen.
@@ -81,7 +81,7 @@ impl Draft {
             .filter(|_| !step.is_planted(Planted::ProposalLeftUnfinished))
         {
             Some(unfinished) => unfinished,
-            // Drop the last round's receipts, because a majority has stored them and every later round will find them.
+            // Omit the last round's receipts (stored request outcomes): a majority has them, so later rounds find them.
             None if committed_by_all == Some(highest.state.committed) => Proposal::default(),
             None => Proposal {
                 receipts: highest.state.receipts,

@@ -56,7 +56,7 @@ pub(super) struct ProposeOp {
     /// This node's copy of the key when the prepare was sent.
     own: RecordCopy,
     promises: Vec<PrepareReply>,
-    /// The prepare's query about the key's versions. It grows with each repeated prepare until a proposal is made.
+    /// What the Paxos prepare asks the homes about the key's versions. Each repeated prepare extends the query.
     question: Option<VersionQuestion>,
     /// The decision for each write in `batch`, once the proposal is made.
     decisions: Vec<Option<Decision>>,
@@ -69,7 +69,7 @@ pub(super) struct ProposeOp {
     outbid: u32,
     /// How many consecutive rounds have failed because too many homes refused.
     refused: u32,
-    /// Whether a prepare was sent. Until then a round runs even without a write, to finish an earlier proposal.
+    /// Whether a Paxos prepare was sent. The first is sent even if no write waits, to finish an earlier proposal.
     has_prepared: bool,
     /// Whether the proposer sleeps because it waits for the key's rows to load.
     is_loading: bool,
@@ -351,7 +351,7 @@ impl ProposeOp {
         }
         self.question = draft.missing_versions();
         if self.question.is_some() {
-            // Clear the flag so that the round resumes after a backoff, even if it has no writes of its own.
+            // Clear `has_prepared`, so that the prepare is retried after a backoff even if no write is waiting.
             self.has_prepared = false;
             return self.prepare(step);
         }

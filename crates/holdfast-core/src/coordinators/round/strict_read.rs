@@ -80,7 +80,7 @@ impl CoordinatorStep<'_> {
             }
             _ => Vec::new(),
         };
-        // Check for a former home when the read arrives, because the sender counts the reply in its request's layout.
+        // Skip the rounds of keys that have moved to other homes. Check on arrival, as the reply counts in this layout.
         rounds.retain(|round| !self.is_former_home(round));
         if rounds.is_empty() {
             return serve(self.replica_mut(), from, envelope);

@@ -32,11 +32,11 @@ use crate::wire::round_message::Proposal;
 pub(super) struct DraftVersions {
     answers: VersionAnswers,
     asked: VersionQuestion,
-    /// The query about versions that a repeated prepare would have to send.
+    /// What the round must ask the homes about the key's versions if it repeats its Paxos prepare.
     next: VersionQuestion,
-    /// Whether a receipt from an earlier round names a version that the prepare did not request.
+    /// Whether an earlier round wrote a version that this round must carry on, but did not ask the homes for.
     lacks_inherited: bool,
-    /// The versions whose records go into the proposal.
+    /// The object versions whose records the round's Paxos proposal will contain.
     proposed: BTreeSet<VersionId>,
     highest: Tick,
     /// The earliest clock among the homes that promised, in Unix milliseconds. Locks are judged by it, so that one
@@ -141,7 +141,7 @@ impl DraftVersions {
         self.answers.merge(copy);
     }
 
-    /// Proposes a record that a decision depended on if some home lacks it, so that later reads see it too (rule C3).
+    /// Adds a version that a decision relied on to the proposal if a home lacks it, so later reads see it (rule C3).
     fn propose_if_stale(&mut self, version: VersionId) {
         if !version.is_null() && self.answers.is_stale_somewhere(version) {
             self.proposed.insert(version);
@@ -165,7 +165,7 @@ impl DraftVersions {
         self.answers.current(&self.asked, &mut self.next)
     }
 
-    /// The current version, for a write that [`Self::suffice_for`] has allowed.
+    /// The rank of the key's current version. Valid only after [`Self::suffice_for`] has returned true.
     fn current_rank(&mut self, null: &Record) -> Option<VersionRank> {
         match self.current(null) {
             Current::Known(rank) => rank,
@@ -200,7 +200,7 @@ impl DraftVersions {
         let is_missing = match &write.put.value {
             _ if write.intent == Intent::AbortUpload || step.is_planted(Planted::UnreadVersionRemoved) => false,
             PutValue::Amendment(amendment) if write.version.is_null() => null.find_request(amendment.sibling).is_none(),
-            // A version with only a plain removal counts as missing, because a hinted locked version would beat that.
+            // A removal made without a round counts as a missing version, as a locked copy in a hint would override it.
             PutValue::Removal { .. } if !write.version.is_null() => record
                 .and_then(Record::newest)
                 .is_none_or(|held| held.dot == Dot::default()),
@@ -346,7 +346,7 @@ impl DraftVersions {
         let version = amendment.version;
         self.propose_if_stale(version);
         let is_first_null_lock = write.is_first_null_lock(&null.record);
-        // Refuse the lock if the whole read has found a later sibling, because the client's value is no longer visible.
+        // Refuse to lock the null version if the sibling that the client means is no longer the visible one.
         if is_first_null_lock && null.record.visible().is_none_or(|own| own.request != amendment.sibling) {
             return Err(Unmet::NoObject);
         }
@@ -364,7 +364,7 @@ impl DraftVersions {
         Ok(())
     }
 
-    /// Adds the proposed versions to the proposal. A receipt names each version, so that later rounds inherit it.
+    /// Adds the versions' records to the Paxos proposal, each with a receipt that makes later rounds carry it on.
     pub(super) fn add_to(self, proposal: &mut Proposal) {
         debug_assert!(
             !self.lacks_inherited,

@@ -22,7 +22,7 @@ use crate::wire::format::record::bytes_digest;
 use crate::wire::message::{MultipartRow, OpId, RecordCopy};
 use crate::wire::request::{ClientRequest, Put, PutValue, Request, WriteFault};
 
-/// What a request asks of a round.
+/// The kind of change that a client's request asks a Paxos round to make.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Intent {
     Write,
@@ -85,7 +85,7 @@ impl RoundWrite {
         Self {
             origin: incoming.origin,
             request,
-            // Mix in the fingerprint: all completions share their upload's id, but another condition is not a retry.
+            // Completions of one upload share a request id, so mix in the write's hash: another condition is no retry.
             receipt: if incoming.multipart.is_empty() {
                 request
             } else {
@@ -194,7 +194,7 @@ fn fingerprint(content: &Content, put: &Put) -> u64 {
     bytes.flag(content.is_deletion());
     bytes.u64(content.size);
     bytes.str(&content.etag);
-    // Leave out the count of amendments: each attempt reads it anew, and a successful attempt has changed it.
+    // Do not hash the condition's amendment count: each retry reads it anew, and a successful attempt changes it.
     let condition = WriteCondition {
         amendments: None,
         ..put.condition.as_deref().cloned().unwrap_or_default()

@@ -94,7 +94,7 @@ pub(crate) struct UploadOp {
     answered: bool,
     /// Whether the upload was completed before, so that a read repair is finding out what became of its object.
     was_completed: bool,
-    /// The upload's creation time. Set once the completion has begun to notify the homes (rule X1).
+    /// The upload's creation time. Set once the homes are being warned that an old upload is completed (rule X1).
     announced_ms: Option<u64>,
 }
 
@@ -202,7 +202,7 @@ impl UploadOp {
     }
 
     fn question(&self, step: &CoordinatorStep<'_>, home: NodeId) -> Message {
-        // A home of an earlier release is just read again: it cannot be notified, but frees nothing without this node.
+        // Just reread a home before 0.5.0: it takes no completion notice, but frees no chunks without this node.
         if let Some(created_ms) = self
             .announced_ms
             .filter(|_| !step.membership().is_known_to_lack(home, LEVEL_OF_0_5))

@@ -194,7 +194,7 @@ impl Acceptor<'_> {
         self.note_unfinished(place, Some((state.accepted, state.committed)));
     }
 
-    /// Adds a marker to a batch which says that this home may lack a chosen value, and has no proposal that holds it.
+    /// Stores an empty Paxos proposal for a key, which marks that this home may lack the key's last decided value.
     fn put_lost_proposal(&mut self, place: &Place, batch: &mut Batch) {
         batch.put(Space::Proposals, place.row_key(), Bytes::new());
         self.note_unfinished(place, None);
@@ -216,7 +216,7 @@ impl Acceptor<'_> {
         self.state.unfinished.insert(place.clone(), round);
     }
 
-    /// Notes that the record on disk holds all that this acceptor state has committed.
+    /// Updates whether a key's round is unfinished, now that its record has all that the Paxos acceptor has committed.
     fn note_committed(&mut self, place: &Place, state: &AcceptorState) {
         if state.is_unfinished() {
             self.note_unfinished(place, Some((state.accepted, state.committed)));

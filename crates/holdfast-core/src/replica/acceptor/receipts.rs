@@ -32,7 +32,7 @@ pub(crate) struct ReceiptExpiry {
     /// When the next step of the expiry of receipts is due, in monotonic microseconds.
     next_us: Option<u64>,
     from: Vec<u8>,
-    /// The keys of damaged receipts, whose age is unknown. They have expired when the next walk meets them.
+    /// The keys of damaged receipts (stored request outcomes), whose age is unknown. The next expiry pass drops them.
     damaged: BTreeSet<Vec<u8>>,
 }
 

@@ -64,7 +64,7 @@ pub(crate) struct RejoinOp {
 /// The repair of one damaged acceptor state, which is written only once enough other homes have sent theirs.
 struct DamagedState {
     place: Place,
-    /// The operation's first id. The repair may replace the acceptor state only while `rejoining` still holds this id.
+    /// The repair's first operation id. It may write the Paxos acceptor state only while `rejoining` holds this id.
     permit: OpId,
     sources_missing: usize,
     /// The sources that may still help in a later attempt: they have not answered, and are not being removed.
@@ -398,8 +398,8 @@ impl Acceptor<'_> {
 
     fn adopt_state(&mut self, place: &Place, copy: &AcceptorCopy, batch: &mut Batch) {
         self.put_state(place, &copy.state, batch);
-        // Store the receipts that the state lists: rounds will rely on them, and its source may fail before sending
-        // them.
+        // Store the request outcomes (receipts) in the copied Paxos state now: rounds will rely on them, and the source
+        // may fail before sending them.
         for receipt in &copy.state.receipts {
             self.put_receipt(place, *receipt, batch);
         }
@@ -472,7 +472,7 @@ impl Acceptor<'_> {
             .read_state(place)
             .ok()
             .map(|state| state.n)
-            // Ignore the stored N of a registry key, because the registry has more homes by now if members have joined.
+            // Ignore the N stored with a registry key's Paxos state, because every new member becomes a home of it.
             .filter(|n| *n > 0 && place.bucket != SYSTEM_BUCKET);
         noted.or_else(|| Some(self.buckets().known_n(place.bucket)?.n))
     }

@@ -27,7 +27,7 @@ impl Buckets<'_> {
         if self.state.is_registry_cut
             && let Ok(read) = RegistryCache::read(self.config(), self.io().storage)
         {
-            // Take the new list of damaged rows too, because the rows that were hidden may be damaged themselves.
+            // Replace the list of damaged registry rows too, because the newly readable range may contain further ones.
             self.state.is_registry_cut = read.is_registry_cut;
             self.state.entries_damaged = read.entries_damaged;
             (self.state.registry, self.state.history) = (read.registry, read.history);
@@ -55,7 +55,7 @@ impl Buckets<'_> {
         self.emit(Effect::RegistryChanged(self.state.registry.clone()));
     }
 
-    /// Whether damage may hide buckets from this node.
+    /// Whether this node's registry rows are damaged, so that it may not know all buckets.
     pub(in crate::replica) const fn is_registry_damaged(&self) -> bool {
         self.state.is_damaged()
     }

@@ -14,19 +14,19 @@ use crate::types::storage::StoredPiece;
 use crate::wire::message::OpId;
 use crate::wire::piece_message::WantedPiece;
 
-/// The most pieces that one lane of the queue makes at once. Those that wait for the disk share one sync.
+/// The most pieces that one queue fetches or rebuilds at once. Those that wait for the disk share one sync.
 pub(crate) const BEGUN_MAX: usize = 32;
 
-/// The most bytes of pieces that a lane makes at once. Bounds memory, and how long a client's write waits behind them.
+/// The most bytes of pieces that one queue fetches or rebuilds at once. Bounds memory and the delay of clients' writes.
 const BEGUN_BYTES_MAX: u64 = 32 << 20;
 
-/// The most pieces whose sources a lane reads at once. That keeps the sources busy; more would lengthen their queues.
+/// The most pieces whose sources one queue reads at once. That keeps the sources busy; more would only queue there.
 const READING_MAX: usize = 8;
 
-/// The most requests to make a piece that wait in one lane. All members of a large cluster may ask one new disk.
+/// The most requests to fetch or rebuild a piece that wait in one queue. All members may ask the same new disk.
 const WAITING_MAX: usize = 2_048;
 
-/// The two queues of pieces to make. Repairs have their own, so that they never wait for the throttle of a move.
+/// The two queues of pieces to fetch or rebuild. Repairs have their own, so that rebalancing's throttle spares them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MakeLane {
     Repairs,
@@ -83,7 +83,7 @@ impl MakeQueue {
         }
     }
 
-    /// Takes the next waiting request for a piece, if the lane's limits allow it to begin.
+    /// Dequeues the next request to fetch or rebuild a piece, if the queue's concurrency limits allow it.
     pub(crate) fn begin_next(&mut self, lane: MakeLane) -> Option<MakeRequest> {
         let lane = &mut self.lanes[lane as usize];
         let bytes = lane.waiting.front()?.piece_bytes + lane.begun.values().sum::<u64>();

@@ -61,7 +61,7 @@ pub(crate) struct ChunkWork {
     reads: BTreeMap<ChunkToken, (PieceRange, u64)>,
     shared_reads: SharedReads,
     changes: BTreeMap<ChunkToken, Change>,
-    /// The writes whose sender believes this node to be a home.
+    /// The pending chunk writes that were sent to this node as a home, and not as a stand-in.
     as_home: BTreeMap<ChunkToken, (Partition, BucketId)>,
     pub(crate) sums: ChunkSums,
     pieces: PieceWork,

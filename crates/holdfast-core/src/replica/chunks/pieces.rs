@@ -23,7 +23,7 @@ const REMEMBERED_MAX: usize = 16_384;
 pub(crate) struct Worklist {
     /// The number of rows on the worklist. Rows are added without a read, so it is exact only at the end of a pass.
     pub(crate) count: u64,
-    /// The rows of the last pass that no home waits for. An empty slot, a conflict or missing pieces keep them listed.
+    /// How many listed strays no home needed in the last pass. Empty slots, conflicts or lost pieces keep them here.
     pub(crate) unawaited: u64,
     /// The number of rows that were added to the worklist since this process started.
     pub(crate) added: u64,

@@ -16,7 +16,7 @@ use crate::wire::message::OpId;
 /// The most readers that share one disk read. Further ones get their own, so the disk queue's limit bounds them too.
 const READERS_MAX: usize = 8;
 
-/// The range and disk priority that two reads must share to be joined, so no client waits for a background read.
+/// The range and disk priority of a read. Only equal reads are coalesced, so no client waits for a background read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum MemberRead {
     Chunk(PieceRange, DiskClass),

@@ -31,7 +31,7 @@ pub(crate) struct ChunkSpan {
 /// The chunks that a walk through the chunk index has read, and where it stopped.
 pub(crate) struct Walked {
     pub(crate) chunks: Vec<StoredChunk>,
-    /// The part of the span that is unread because the limit of entries was reached, or the error that ended the walk.
+    /// The range of the chunk index that the scan left unread at its limit, or the error that ended the scan.
     pub(crate) rest: Result<Option<ChunkSpan>, ReadError>,
 }
 
@@ -110,7 +110,7 @@ impl ChunkSpan {
 }
 
 impl Load {
-    /// The index entries that [`Chunks::walk`] reads for these spans in order, up to `budget` entries in total.
+    /// Prefetches up to `budget` entries of the chunk index: those that [`Chunks::walk`] reads for these ranges.
     pub(crate) fn spans(spans: Vec<ChunkSpan>, budget: usize) -> Self {
         if spans.is_empty() {
             return Self::NONE;

@@ -29,17 +29,17 @@ const SEGMENT_CHUNKS: usize = 512;
 /// A segment with more chunks is split before a part of it is fingerprinted. Its whole fingerprint stays valid.
 pub(crate) const SEGMENT_CHUNKS_MAX: usize = 2 * SEGMENT_CHUNKS;
 
-/// The pieces that one fingerprint covers. Either all of them belong on this disk or none does.
+/// A class of pieces that share one fingerprint. Either all pieces of a class belong on this disk or none does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PieceClass {
     /// The number of copies, in place of the bucket. With many buckets, each chunk would otherwise be its own class.
     pub(crate) copies: Copies,
     pub(crate) piece: Piece,
-    /// The highest k of a code in use for which the chunks are long enough, or 0.
+    /// The most data fragments (k) of any erasure code in use that these chunks are long enough for, or 0.
     pub(crate) k_max: u8,
 }
 
-/// One fingerprint for each class of pieces in a segment. Most segments have one or two classes.
+/// The fingerprints of one range of the chunk index: one for each [`PieceClass`], usually one or two.
 #[derive(Default)]
 pub(crate) struct ClassSums(pub(crate) Vec<(PieceClass, Fingerprint)>);
 
@@ -72,7 +72,7 @@ enum SumState {
     Unread,
     /// The last read of the segment has failed. The next comparison tries again.
     Unreadable,
-    /// The segment must be read again. Its fingerprints are kept current only to be checked against that read.
+    /// This range of the chunk index must be reread. Its fingerprints stay current, to be checked against that read.
     Doubted,
     Known,
 }
@@ -121,7 +121,7 @@ static UNREAD_PARTITION: [ChunkSegment; 1] = [ChunkSegment::UNREAD];
 pub(crate) struct Overlap<'a> {
     pub(crate) segment: &'a ChunkSegment,
     pub(crate) whole: ChunkSpan,
-    /// The part of the segment that lies in the requested span.
+    /// The overlap of this segment of the chunk index with the requested range.
     pub(crate) part: ChunkSpan,
 }
 
@@ -129,7 +129,7 @@ pub(crate) struct Overlap<'a> {
 pub(crate) struct ChunkSums {
     /// The segments of a partition are in order, and the last one ends at [`LAST_ID`].
     segments: BTreeMap<Partition, Vec<ChunkSegment>>,
-    /// The number of copies under which each bucket's pieces are counted in the fingerprints.
+    /// The number of copies that each bucket had when its pieces were added to the chunk fingerprints.
     copies: BTreeMap<BucketId, Copies>,
     /// The k of each erasure code that was in use when the fingerprints were computed.
     ks: Vec<u8>,
@@ -295,7 +295,7 @@ impl Chunks<'_> {
             chunks_max: chunks.len(),
         };
         let is_complete = rest == Ok(None);
-        // The last segment takes the remainder, so one that has grown only a little is not cut.
+        // Add the remaining chunks to the last segment, so that a segment that has grown only a little is not split.
         let cuts = (chunks.len() / SEGMENT_CHUNKS).saturating_sub(1);
         let (head, tail) = chunks.split_at(if is_complete {
             cuts * SEGMENT_CHUNKS

@@ -122,8 +122,7 @@ impl Clock {
         self.life_max.millis() > wall_ms.saturating_add(TICK_AHEAD_MAX_MS)
     }
 
-    /// Whether [`Self::has_lived_ahead`] holds and a restart would end that, because the stored tick bound would show
-    /// it that the clock was wrong.
+    /// Whether lives began while the clock was far ahead, and a restart would see that in the tick bound and recover.
     pub(crate) const fn is_stuck_ahead(&self, wall_ms: u64) -> bool {
         self.has_lived_ahead(wall_ms) && was_ahead(self.durable, wall_ms)
     }

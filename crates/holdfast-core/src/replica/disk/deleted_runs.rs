@@ -42,7 +42,7 @@ impl Run {
         format!("{}\0", self.last)
     }
 
-    /// Whether the run ends before a key, and leaves room for another key between them.
+    /// Whether this range of tombstones ends before `key`, and is not adjacent to it.
     fn is_apart_from(&self, key: &str) -> bool {
         *self.last < *key && key.strip_suffix('\0') != Some(&self.last)
     }
@@ -72,7 +72,7 @@ impl ShardRuns {
         if touched.iter().any(is_known) || touched.is_empty() && new.row_count < RUN_ROWS_MIN {
             return;
         }
-        // Count the rows of overlapping runs only once, because the new run has scanned them again.
+        // Where known ranges of tombstones overlap the new one, count their rows only once.
         let (mut walked_again, mut beside) = (0, 0);
         for run in touched {
             let overlaps = run.from <= new.last && new.from <= run.last;

@@ -77,7 +77,7 @@ impl Identity {
     ) -> Result<Self, ReadError> {
         let was_ahead = was_ahead(bound, config.started_ms);
         let is_alone = config.layout.members().len() == 1;
-        // A rolled-back disk does not give up at its start, because it must merge its old records first (rule T7).
+        // A disk restored from an old copy must merge its old records before it gives up on lost data (rule T7).
         let gives_up = config.gives_up_lost_data && !is_rolled_back(storage);
         let identity = match storage.get(Space::Meta, IDENTITY_KEY)? {
             None => Self {
@@ -104,8 +104,8 @@ impl Identity {
                 } else {
                     boot
                 };
-                // Under a new actor, date the directory just after its old creation time. The later of a node's
-                // directories counts as the newer (rule S1), so any that has replaced this one stays newer.
+                // With a new actor, advance the data directory's creation time by only 1 ms. The later of two
+                // directories counts as newer (rule S1), so one that has replaced this directory stays newer.
                 let born_ms = last.born_ms.saturating_add(u64::from(was_ahead));
                 let proven = last.proven_bound.unwrap_or(bound);
                 let known_as = FormerActor {

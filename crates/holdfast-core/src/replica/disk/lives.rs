@@ -30,8 +30,7 @@ impl Disk<'_> {
             ));
         }
         let may_be_old = !self.state.trust.is_confirmed_by_all(self.layout().members().len());
-        // Until the disk is confirmed, writes are sent without the rest of the copy, so they must
-        // not share a life with it.
+        // Begin a new life while this disk may be an old copy, because writes then omit the key's other siblings.
         let is_old_copy = may_be_old && local.life_boot < self.state.identity.boot || !self.state.trust.is_confirmed();
         let forgot = (local.life_boot < self.state.identity.unclean_boot
             && !self.is_planted(Planted::AnswerBeforeOwnSync))

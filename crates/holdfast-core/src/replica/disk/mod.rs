@@ -94,7 +94,7 @@ impl DiskState {
             DataState::Lost => RefillState::read(config, storage),
             _ => RefillState::default(),
         };
-        // A rolled-back sole member does not count as alone, because it can still refill from its old records.
+        // A sole member whose disk is an old copy must not skip its refill, because it can refill from its old records.
         let is_alone = config.layout.members().len() == 1 && !refill.status.is_rolled_back;
         Ok(Self {
             identity,

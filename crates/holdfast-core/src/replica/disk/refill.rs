@@ -26,7 +26,7 @@ use crate::wire::effect::Effect;
 pub struct RefillStatus {
     /// The disk was an old copy. It has kept its pieces, and its records have been moved aside.
     pub is_rolled_back: bool,
-    /// The disk has copied from every sound member that is up, but needs more sources to finish.
+    /// The refill has copied from every reachable member with complete data, but needs further members to finish.
     pub is_stuck: bool,
 }
 
@@ -43,7 +43,7 @@ pub struct RefillWaits {
 enum GivingUp {
     #[default]
     No,
-    /// An operator has given up the lost data. That takes effect once the refill is stuck.
+    /// An operator has accepted the loss of data that the refill cannot get. That takes effect once it is stuck.
     Ordered,
     /// The old records are being merged under this layout. A new layout has other homes, so it restarts the merge.
     TakingOldRecords(LayoutStamp),
@@ -90,7 +90,7 @@ impl Disk<'_> {
         }
     }
 
-    /// Updates after each input whether the refill is stuck, and if so carries out an operator's order to give up.
+    /// Checks whether this disk's refill has run out of sources, and ends it if an operator has accepted the data loss.
     pub(crate) fn judge_refill(&mut self) {
         if !self.state.trust.is_filling() {
             return;

@@ -43,7 +43,7 @@ pub(crate) const MISSING_MAX: usize = 4_096;
 /// The pause between two comparisons while the disk is being refilled, in milliseconds.
 pub(crate) const FILL_EVERY_MS: u64 = 1_000;
 
-/// A row that a comparison found missing here: the stage of the comparison, and the row's key.
+/// A row that a comparison found missing on this disk: the index of the comparison's phase, and the row's key.
 pub(crate) type MissingRow = (usize, Vec<u8>);
 
 /// Whether other members have confirmed that this node's disk is no old copy, and how far a refill has come.
@@ -75,7 +75,7 @@ struct Filling {
     missing: BTreeMap<NodeId, BTreeSet<MissingRow>>,
     /// Members whose rows are all here, and whose acceptor states are being copied (rule C6).
     copying: BTreeSet<NodeId>,
-    /// Members whose rows and acceptor states are all here.
+    /// The members from which the refill has copied all rows and Paxos acceptor states.
     done: BTreeSet<NodeId>,
 }
 
@@ -233,7 +233,7 @@ impl Disk<'_> {
         let run = self.state.trust.announcement.run;
         let answer = Message::Announced { op, known, run };
         if known == PriorKnowledge::Later {
-            // Tell an old copy so at once, even if this disk hangs, because that answer needs no sync.
+            // Tell a member at once that its disk is an old copy, even if this disk hangs: that answer needs no sync.
             self.reply(from, answer);
         } else {
             self.reply_when_synced(seq, from, answer);
@@ -279,7 +279,7 @@ impl Disk<'_> {
         match known {
             PriorKnowledge::Nothing => {}
             PriorKnowledge::OtherData if self.state.identity.disk == DataState::New => self.begin_filling(),
-            // The member remembers an earlier disk, but this one is complete or is being refilled already.
+            // The member knew this node with another disk, but the present one is complete or already refilling.
             PriorKnowledge::OtherData => {}
             PriorKnowledge::Later => {
                 self.tell(ClusterEvent::OldCopyFound { by: node });
@@ -411,8 +411,8 @@ impl Disk<'_> {
         };
         let layout = self.layout();
         let (quorums, mut partitions) = (self.buckets().registry().quorums(layout), layout.partitions());
-        // W homes acknowledged each write, this one perhaps among them. This node must compare with enough
-        // other homes to reach at least one of the remaining ones.
+        // W homes stored each write, perhaps the lost disk among them. So the refill must compare with enough other
+        // homes to reach at least one of the other W - 1.
         let is_full = |partition: Partition, (n, w): (u8, u8)| {
             let homes: Vec<NodeId> = layout.old_homes(partition, n).collect();
             let count = layout.old_list(partition, n).len();

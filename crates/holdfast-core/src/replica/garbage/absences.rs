@@ -43,7 +43,7 @@ pub(super) struct RecentBodies {
 /// Late completions of uploads, which may give old bodies another sibling. Times are in Unix milliseconds.
 #[derive(Clone, Copy, Debug)]
 struct LateCompletions {
-    /// When the first of these completions was announced. All have ended two commit spans (rule X1) later.
+    /// When the first of these upload completions was announced. All have ended two commit spans (rule X1) later.
     first_ms: u64,
     /// When the oldest of the completed uploads was created.
     created_ms: u64,
@@ -107,7 +107,7 @@ impl Garbage<'_> {
         recent.compare_us = recent.compare_us.max(Some(now.after_ms(after_ms + after_ms / 16)));
     }
 
-    /// Whether the comparisons that follow the last stored body are due. Returns true only once.
+    /// Whether to compare with the members now, because writes of chunked bodies have paused. Returns true only once.
     pub(crate) fn take_due_comparisons(&mut self) -> bool {
         let now_us = self.now().mono_us;
         self.state.recent.compare_us.take_if(|at_us| *at_us <= now_us).is_some()
@@ -166,7 +166,7 @@ impl Contact {
             || Planted::DepartureIgnored.is(planted) && !self.had_left(dot.tick.millis(), span_ms)
     }
 
-    /// Whether the member had left more than a commit span before `at_ms`, so it cannot know what was written then.
+    /// Whether the member went down over `span_ms` before `at_ms`, and so cannot know the writes of that time.
     pub(crate) fn had_left(self, at_ms: u64, span_ms: u64) -> bool {
         self.left_ms
             .is_some_and(|left_ms| left_ms.saturating_add(span_ms) < at_ms)

@@ -10,7 +10,7 @@ use crate::types::storage::{Space, Storage};
 use crate::wire::format::garbage::decode_garbage;
 use crate::wire::load::Load;
 
-/// The most notes of garbage that one step reads.
+/// The most garbage notes (rows that name data to be freed) in one page of a scan.
 const PAGE_ROWS: usize = 256;
 
 /// The pages of garbage notes counted at the start. A busy node has millions, so its first collection counts the rest.
@@ -181,7 +181,7 @@ impl GarbageIndex {
         }
     }
 
-    /// Moves a note whose garbage was collected from the pending counts to the freed ones.
+    /// Updates the statistics of pending and freed garbage for a body that has been collected.
     pub(super) fn free(&mut self, key: &[u8], body: &GarbageBody) {
         self.subtract(key, body);
         self.freed_bodies += 1;

@@ -28,7 +28,7 @@ use crate::wire::format::rows::decode_part;
 /// A page of garbage notes ends early once it names this many parts, because one note can name 10,000.
 const PAGE_PARTS: usize = 256;
 
-/// Marks a garbage note for the body of a dropped sibling. In a note's key, this byte follows the record's key.
+/// The kind byte, after the record's key, of a garbage note (a to-be-freed row) for a dropped sibling's body.
 const LEFT_BY_SIBLING: u8 = 1;
 
 /// Marks a garbage note for the parts of a closed upload.
@@ -125,7 +125,7 @@ impl Garbage<'_> {
     pub(crate) fn note_abandoned(&mut self, parts: BTreeMap<(Place, PartId), PartSeen>) -> Vec<PartId> {
         let (mut batch, mut grown) = (Batch::default(), Vec::new());
         for ((place, id), met) in parts {
-            // The part's true length is unknown, so choose sizes that name at least as many chunks as were found.
+            // The abandoned part's length is unknown, so make up sizes that cover at least the chunks that were found.
             let size = met.bytes.max(u64::from(met.chunks));
             let part = ManifestPart {
                 id,
@@ -188,8 +188,7 @@ impl Garbage<'_> {
         let prefix = place.upload_key(upload);
         let mut parts = Vec::new();
         let to = after_prefix(prefix.clone());
-        // The chunks of a part with a damaged row are left to a sweep, which asks all homes whether
-        // they name them.
+        // Skip damaged part rows. The periodic sweep for unreferenced chunks collects their chunks.
         scan_skipping_corruption(self.io().storage, Space::Parts, &prefix, &to, &mut |_, row| {
             if let ScannedRow::Sound(row) = row
                 && let Ok(row) = decode_part(row)
@@ -216,7 +215,7 @@ impl Garbage<'_> {
         Ok(())
     }
 
-    /// Notes that absent members must still remove these parts. The note is not read first, because a part is removed only once.
+    /// Records collected parts that absent members must still delete. Each is collected once, so this reads nothing.
     pub(crate) fn note_owed(&mut self, parts: Vec<ManifestPart>, batch: &mut Batch) {
         let Some(first) = parts.first() else { return };
         let key = [&OWED_PREFIX[..], &first.id.0.to_be_bytes()].concat();
@@ -240,8 +239,8 @@ impl Garbage<'_> {
         (keys, parts, next)
     }
 
-    /// Deletes a page of the notes of parts that absent members had to remove. The last page resets their count,
-    /// because a repeated collection counts a note twice.
+    /// Deletes a page of the list of parts that absent members had to delete. The last page resets the list's count,
+    /// because a repeated collection counts an entry twice.
     pub(crate) fn forget_owed(&mut self, keys: Vec<Vec<u8>>, is_last_page: bool) {
         self.state
             .forget_owed(if is_last_page { u64::MAX } else { keys.len() as u64 });

@@ -209,8 +209,8 @@ impl Rows<'_> {
         Ok(seq)
     }
 
-    /// Adds to a batch the removal of the bodies and the count of a row that this former home drops. The
-    /// chunks are not garbage: the new homes still name them.
+    /// Extends a batch that drops a record which has moved to new homes: removes its bodies and updates the bucket's
+    /// count. The chunks are not garbage, because the new homes still reference them.
     pub(in crate::replica) fn drop_bodies_and_count(
         &mut self,
         place: &Place,

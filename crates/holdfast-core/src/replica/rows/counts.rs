@@ -29,7 +29,7 @@ pub fn count_orphans(registry: &Registry, storage: &dyn Storage) -> Result<BTree
     let mut orphans: BTreeMap<BucketId, ObjectCount> = BTreeMap::new();
     scan_skipping_corruption(storage, Space::Counts, &[], &END, &mut |key, row| {
         if let (Some((partition, id)), ScannedRow::Sound(row)) = (bucket_of_row(key), row)
-            // Skip the longer keys, which count siblings that no listing of orphans shows.
+            // Skip the counts of hidden siblings (the longer keys), because no listing of orphans shows those.
             && key == count_key(partition, id).as_slice()
             && let Ok(count) = decode_counts(row)
             && count.objects > 0

@@ -36,9 +36,9 @@ pub(super) struct RowCache {
     counts: BTreeMap<(Partition, BucketId), ObjectCount>,
     /// The cached counts of the siblings that their key's newest sibling hides, by partition and bucket.
     sibling_counts: BTreeMap<(Partition, BucketId), ObjectCount>,
-    /// Counts that are guesses until the last damaged row among them is repaired. Another home is asked meanwhile.
+    /// The object counts that are estimates until a damaged row is repaired. Another home counts meanwhile.
     guessed_counts: BTreeSet<(Partition, BucketId)>,
-    /// Client writes that took effect here and were replaced since (rule D7).
+    /// Recent client writes that this node stored and that were overwritten since, to recognise retries (rule D7).
     replaced_writes: ReplacedWrites,
 }
 

@@ -1,7 +1,7 @@
 //! Rows of multipart uploads and their parts (rule D9). They have the same homes as the key that they will become.
 //!
 //! They need no contexts. The state of an upload only rises, *open < aborted < completed*, and of two attempts at one
-//! part the one with the higher stamp wins. So a merge is a maximum, and any node may coordinate.
+//! part the one with the higher timestamp wins. So a merge is a maximum, and any node may coordinate.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -46,8 +46,8 @@ pub(crate) fn merge_values(space: Space, ours: Option<&Bytes>, theirs: &Bytes) -
         }
         Space::Parts => {
             let (a, b) = (decode_part(ours).ok()?, decode_part(theirs).ok()?);
-            // One coordinator gives concurrent attempts the same stamp if neither has seen the other. Their
-            // bytes then decide, so that all homes keep the same attempt.
+            // Concurrent uploads of one part can get the same timestamp. The rows' bytes then break the tie, so that
+            // all homes keep the same one.
             Some((a.stamp, ours).max((b.stamp, theirs)).1.clone())
         }
         _ => None,

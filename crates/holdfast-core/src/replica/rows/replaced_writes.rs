@@ -47,7 +47,7 @@ fn what(place: &Place, content: &Content) -> u64 {
         .fold(0, |what, byte| what << 8 | u64::from(*byte))
 }
 
-/// The last writes that were replaced, by request id.
+/// The client writes that were most recently overwritten on this node, by request id.
 #[derive(Debug, Default)]
 pub(crate) struct ReplacedWrites {
     writes: BTreeMap<RequestId, ReplacedWrite>,

@@ -47,7 +47,7 @@ impl SizeSample {
                 rows += 1;
                 if rows < ROWS_MAX { Visit::Next } else { Visit::Stop }
             })?;
-            // Stop at half of the limit, because a further shard might be cut off, which would favour its first keys.
+            // Sample no further shard after half of the row limit: a truncated one would favour its first keys.
             if rows >= ROWS_MAX / 2 {
                 break;
             }

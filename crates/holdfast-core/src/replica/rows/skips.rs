@@ -17,7 +17,7 @@ use crate::wire::message::{ShardCursor, ShardWalk, WalkKind};
 /// Skipping tombstones costs another fetch, which pays if it saves this many rows for each live row that is wanted.
 const SKIPPED_PER_LIVE_ROW: usize = 32;
 
-/// Caps the wanted live rows in the threshold for a skip, so that half of a fetch's rows are always worth skipping.
+/// Caps the page size in [`rows_worth_skipping`], so that tombstones filling half of a listing's read are skipped.
 const LIVE_ROWS_COUNTED_MAX: usize = 64;
 
 /// The shortest run of tombstones at which a listing's scan ends, and leaves the rest to another fetch.
@@ -87,7 +87,7 @@ impl Rows<'_> {
         let runs = self.disk_mut().deleted_runs_mut();
         let known = runs.of(scope);
         let rows_min = if known.is_some() { 1 } else { RUN_ROWS_MIN };
-        // A run begins at its first tombstone unless it continues another, so that puts before it do not split it.
+        // Start a new range of tombstones at its first tombstone, so that puts just before it do not split it.
         let before = start.strip_suffix('\0').unwrap_or(start);
         let mut start = known.and_then(|known| known.around(before)).map(|_| start);
         for stretch in rows.chunk_by(|(_, one), (_, next)| one.is_tombstone() == next.is_tombstone()) {
@@ -100,7 +100,7 @@ impl Rows<'_> {
         }
     }
 
-    /// Moves the cursor of a versioned bucket's listing past the run of removed versions in which it lies.
+    /// Moves a versioned listing's cursor past the known range of removed versions that contains it, if there is one.
     pub(super) fn behind_run<'c>(&self, walk: &ShardWalk, cursor: &'c ShardCursor) -> Cow<'c, ShardCursor> {
         let runs = self.runs(walk, cursor);
         match runs.and_then(|runs| runs.around(first_key(walk, cursor))) {

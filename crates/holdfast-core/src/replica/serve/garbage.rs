@@ -85,7 +85,7 @@ pub(crate) fn forget_garbage(
             Err(ReadError::Corrupt) => None,
             Err(error) => return Err(error),
         };
-        // Keep a sweep's note unless this node collected it: another collector may have removed fewer of its chunks.
+        // Keep the note of an abandoned part unless this node collected it: another node may have missed some chunks.
         if collector != step.me()
             && let Some(part) = filed.as_ref().and_then(|body| body.manifest.parts.first())
             && Place::parse(key).is_some_and(|(place, _)| *key == abandoned_key(&place, part.id))
@@ -195,7 +195,7 @@ fn named_parts(step: &ReplicaStep<'_>, parts: PartsByKey) -> Vec<PartId> {
             names.extend(by_versions);
             named.extend(asked.intersection(&names));
         } else {
-            // Keep all asked parts, because an unreadable row may name them. `GcReply::Named` lists such parts twice.
+            // An unreadable row may reference any part, so report all as in use. Listing them twice signals that.
             named.extend(asked.iter().chain(&asked));
         }
     }

@@ -1,4 +1,4 @@
-//! Answers the members that choose a layout, or that move rows and chunks for one (rules L2, L3, L5).
+//! Answers members' requests to vote on a new layout, and to move rows and chunks after one (rules L2, L3, L5).
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -64,7 +64,7 @@ pub(super) fn serve_layout(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, a
 /// Agrees to serve reads as part of a machine's surviving half, without the `lost` disks, if that is safe (rule T5).
 fn agree_on_half(step: &ReplicaStep<'_>, lost: &[NodeId]) -> Result<LayoutReply, Refusal> {
     let (layout, accepted) = (step.layout(), step.layouts().vote().accepted.as_ref());
-    // If this member has accepted a next layout, the lost disks may have adopted it and taken writes without us.
+    // If this member has voted for a next layout, the lost disks may have adopted it and taken writes on their own.
     let may_have_missed_writes = accepted.is_some_and(|(_, next)| {
         !step.disk().trust().is_confirmed() || layout.may_be_outrun_in(next, |node| step.is_up(node))
     });

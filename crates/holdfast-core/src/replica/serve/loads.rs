@@ -84,7 +84,7 @@ pub(super) fn versions_read(
     }
 }
 
-/// The kind of change that merging a record makes to a key, which decides the rows to load.
+/// Whether merging this record writes a single value or may change the key in any way. That decides what to prefetch.
 fn change_by(step: &ReplicaStep<'_>, record: &Record) -> KeyChange {
     let is_one_value = record.siblings().len() == 1 && !record.is_tombstone();
     if is_one_value && record.context().len() <= step.config().lives_kept {

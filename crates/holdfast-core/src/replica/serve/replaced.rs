@@ -66,7 +66,7 @@ pub(super) fn load_for_objections(step: &ReplicaStep<'_>, bodies: &[ReplacedBody
     bodies.iter().map(of_body).fold(versions, Load::and)
 }
 
-/// The indexes of the replaced bodies whose collection this node vetoes. `named` has the parts that its rows name.
+/// The indexes of the dead bodies that this node forbids to free. `named` has the parts that its rows still reference.
 pub(super) fn objections(
     step: &ReplicaStep<'_>,
     absent: &[AbsentMember],
@@ -216,7 +216,8 @@ fn has_early_part(
     Ok(is_damaged || shares_part(body, early.into_iter()))
 }
 
-/// The present time if comparisons cover all of this node's siblings: none is in a hint, former row or stale proposal.
+/// The present time if comparisons can see all of this node's siblings, or `None` if some may be in a hint, a row that
+/// is not handed over yet, or a stale Paxos proposal.
 pub(super) fn comparable_since_ms(step: &ReplicaStep<'_>) -> Option<u64> {
     let has_others =
         step.hints().index().has_any() || may_hold_former_rows(step) || step.acceptor().has_stale_proposal();

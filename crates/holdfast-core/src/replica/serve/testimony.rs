@@ -1,4 +1,4 @@
-//! Gives this member's testimony, the absences and hints that it knows of, to a read without a quorum (rule Q6).
+//! Reports this member's hints and the outages that it has seen, for a read that cannot reach R homes (rule Q6).
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -14,7 +14,7 @@ use crate::wire::LEVEL_OF_0_5;
 use crate::wire::format::hint::decode_hint;
 use crate::wire::load::Load;
 
-/// The most hinted versions of one key that this member reads for its testimony (rule Q6).
+/// The most hinted versions of one key that this member reads for a get that cannot reach R homes (rule Q6).
 const VERSION_HINTS_MAX: usize = 64;
 
 /// The rows that must be loaded before [`testify`] runs for a get.
@@ -32,13 +32,13 @@ pub(super) fn load_for_testimony(step: &ReplicaStep<'_>, place: &Place) -> Load 
     load
 }
 
-/// Reports the absences that this member has seen and, for a get of `place`, its hints and former rows of that key.
+/// Reports the outages that this member has seen and, for a get, its hints and not yet handed-over rows of the key.
 pub(super) fn testify(step: &ReplicaStep<'_>, reader: NodeId, place: Option<&Place>) -> Result<Testimony, ReadError> {
     let mut testimony = step.membership().witness.testimony();
     if let Some(place) = place {
         add_hints_of_key(step, place, &mut testimony)?;
         if may_be_former_home(step, place) && step.membership().is_known_to_have(reader, LEVEL_OF_0_5) {
-            // An unreadable former row may be newer than any hint. The rest of the testimony still holds.
+            // Report the highest tick if a row awaiting handover is unreadable: it may be newer than any hint.
             testimony.former_tick = former_tick(step, place).unwrap_or(Tick(u64::MAX));
         }
     }
@@ -75,7 +75,7 @@ fn version_range(place: &Place) -> [Vec<u8>; 2] {
     [from.clone(), after_prefix(from)]
 }
 
-/// Tells a get whether this node holds its key as a hint, and for which homes (rule Q6).
+/// Adds to this node's report for a get whether it holds a hint for the key, and for which homes (rule Q6).
 fn add_hints_of_key(step: &ReplicaStep<'_>, place: &Place, testimony: &mut Testimony) -> Result<(), ReadError> {
     // A new home reports no hints until it has redirected them, because it answers from its rows (rule H2).
     let is_redirecting =
@@ -89,7 +89,7 @@ fn add_hints_of_key(step: &ReplicaStep<'_>, place: &Place, testimony: &mut Testi
     if !place.version.is_null() {
         return Ok(());
     }
-    // The get may want the current version, so add the homes of all hinted versions, or of all hints if too many.
+    // The get may want any version, so report the homes that the key's hints are for; if too many, those of all hints.
     let [from, to] = version_range(place);
     let (mut owed, mut count) = (BTreeSet::from_iter(testimony.owed.drain(..)), 0);
     step.io().storage.scan(Space::Hints, &from, &to, &mut |_, row| {

@@ -30,9 +30,9 @@ use crate::wire::load::{KeyRows, Load};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Found {
     Nothing,
-    /// A collectable tombstone with this digest.
+    /// The key holds a tombstone that may be garbage-collected, and has this digest.
     Over(Digest),
-    /// Something that must stay, such as an object, an open upload, or a life that is not finished.
+    /// The key holds something that must not be collected, such as an object, an open upload, or an unfinished life.
     Alive,
 }
 

@@ -184,8 +184,8 @@ fn refuse_if_full(step: &ReplicaStep<'_>, copy: &RecordCopy, purpose: WritePurpo
     Ok(())
 }
 
-/// The context that a writer gets back if it missed siblings: the whole one. With only their dots, what they had
-/// replaced would remain as false siblings on other copies (rule D4).
+/// The context that a replica returns to a write that missed siblings. It is the record's whole context: with only the
+/// siblings' dots, what they had replaced would remain as false siblings on other copies (rule D4).
 fn context_to_show(step: &ReplicaStep<'_>, before: &Record) -> Context {
     if step.is_planted(Planted::DotsWithoutContexts) {
         let mut dots = Context::new();
@@ -208,7 +208,7 @@ fn role_of(step: &ReplicaStep<'_>, place: &Place, stands_for: &[NodeId]) -> Resu
         // We cannot tell whether we are a home: the bucket's registry row is damaged and being
         // repaired.
         (true, false) if !knows_bucket && step.buckets().is_registry_damaged() => Err(Refusal::Damaged),
-        // Accept rows of a bucket that was deleted and created again, whose N a release before 0.4.0 forgets. A refusal
+        // Act as a home for a deleted bucket whose name was reused, as a release before 0.4.0 forgets its N. A refusal
         // would leave hints for this node undeliverable for ever.
         (true, false) if step.buckets().registry().is_past(place.bucket) => Ok(Role::Home),
         (true, false) => Err(Refusal::NotHome),

@@ -284,7 +284,7 @@ pub(in crate::replica::rows) fn load_walk(
     let skimmed = walker.skim(&mut loader, rows_max, &mut |_, record| {
         live += usize::from(until.is_none() && RecordSummary::peek_visible(record) == Ok(true));
     });
-    // The fast path has loaded enough if it exhausted the range or found only live rows. If not, run the full walk.
+    // Prefetch with the full scan only if the fast scan neither reached the range's end nor found only live rows.
     if !skimmed.is_ok_and(|rows| rows.is_some_and(|rows| rows < rows_max || live == rows)) {
         let _ = walker.run(&mut loader, until);
     }
