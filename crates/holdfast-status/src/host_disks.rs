@@ -37,7 +37,7 @@ pub struct IdleDisk {
     pub cause: IdleCause,
     /// Whether the directory could still be read at the last attempt, so that it serves reads (rule R6).
     pub is_readable: bool,
-    /// The error that made the directory idle, without advice. May be empty.
+    /// The error that put the data directory out of service, without advice. May be empty.
     pub error: String,
     /// What to do about a refused directory. For the other causes, the status has its own advice.
     pub advice: String,

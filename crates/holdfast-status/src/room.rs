@@ -25,7 +25,8 @@ use crate::layout_change::shares::{BucketBytes, MemberShares, StorageForm, add_s
 
 /// The longest forecast of how long the room lasts. A week of history says nothing about a longer time.
 const FORECAST_DAYS_MAX: f64 = 3_650.0;
-/// The smallest share of the bytes at which the room's text names a storage form. The estimate includes all.
+/// The smallest share of the bytes for which the capacity estimate's text names an erasure code or a number of copies.
+/// The estimate itself includes all.
 const NAMED_WEIGHT_MIN: f64 = 0.02;
 
 /// A member that stores a part of all new data.
@@ -36,7 +37,7 @@ struct MemberDisk {
     share: f64,
     /// The member's free bytes beyond the reserve.
     usable_bytes: u64,
-    /// The bytes that the rest of a conversion adds to the member's store.
+    /// The bytes that the remaining re-encoding with another erasure code adds to the member's store.
     growth_bytes: f64,
     /// An id that is equal for members on one file system. With `None`, the member is assumed to have its own.
     file_system: Option<u32>,
@@ -48,7 +49,7 @@ pub(crate) struct RoomEstimate {
     pub(crate) copies: usize,
     /// The storage forms (copies or codes) that the estimate in `bytes` assumes.
     pub(crate) assumed: Vec<StorageForm>,
-    /// The bytes that fit if all new objects have one form. Empty unless a bucket is coded.
+    /// The bytes that fit if all new objects get one erasure code or number of copies. Empty unless a bucket is coded.
     pub(crate) by_form: BTreeMap<StorageForm, u64>,
     /// The members on the file system that fills first.
     pub(crate) limited_by: Vec<NodeId>,
@@ -82,7 +83,7 @@ pub(crate) fn estimate_room(
         let is_up = |id: &NodeId| members.get(id).is_some_and(|health| health.is_up);
         let share_up: f64 = shares.iter().filter(|(id, _)| is_up(id)).map(|(_, share)| share).sum();
         let factor = shares.values().sum::<f64>() / share_up;
-        // A running member's share is capped at one copy. One that is down keeps its share for when it returns.
+        // Running members take the load of absent ones, up to a full copy each. Absent ones keep their share.
         let present = |id: &NodeId, share: f64| {
             if is_up(id) {
                 (share * factor).min(1.0).max(share)
@@ -135,7 +136,8 @@ fn target_forms(layout: &Layout, buckets: &[NamedBucket<'_>]) -> BTreeSet<Storag
     forms
 }
 
-/// Weighs the storage forms for new bytes as in the stored bytes. Without any, the costliest form gets all.
+/// Splits future bytes among erasure codes and copies like the stored bytes. In an empty cluster, the costliest gets
+/// all.
 fn expected_forms(
     layout: &Layout,
     forms: &BTreeSet<StorageForm>,
@@ -187,7 +189,7 @@ fn conversion_growth(layout: &Layout, sizes: &[(Copies, &BucketBytes)]) -> Membe
 }
 
 impl RoomEstimate {
-    /// Says which copies or code the room's estimate assumes, and how much fits with other ones.
+    /// Says which copies or erasure code the capacity estimate assumes, and how much fits with other ones.
     pub(crate) fn forms_text(&self) -> String {
         let mut text = match self.assumed[..] {
             [StorageForm::Copies(n)] if self.by_form.is_empty() => {

@@ -78,7 +78,8 @@ impl RestAuthenticator {
         }))
     }
 
-    /// Returns the caller of a session, if the session is not signed out and its ticket is still valid.
+    /// Returns the caller of a console session, unless it is signed out or the credentials behind it are no longer
+    /// valid.
     pub(crate) async fn caller(&self, session: &Session, source: &RequestSource) -> Result<Caller, Problem> {
         if self.shares_sessions() && is_signed_out(&self.verifier, session).await? {
             return Err(sign_in::session_expired());

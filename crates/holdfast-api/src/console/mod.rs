@@ -27,7 +27,6 @@ pub(crate) use preview::{make_harmless, read as previewed};
 pub(crate) use session::{Session, Sessions};
 pub(crate) use sign_outs::is_signed_out;
 
-/// Serves the HTML page for every path of the console.
 pub(crate) async fn page(State(authenticator): State<Arc<RestAuthenticator>>, request: Request) -> Response {
     assets::page(request.headers(), authenticator.has_minio_root)
 }

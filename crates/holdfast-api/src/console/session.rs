@@ -45,19 +45,19 @@ pub(crate) struct Session {
     pub(super) begun_ms: u64,
     /// When the session ends, in Unix milliseconds.
     pub(crate) until_ms: u64,
-    /// Who signed in: a ticket ([`holdfast_objects::access::tickets`]).
+    /// Who signed in, in a form that a replaced secret invalidates ([`holdfast_objects::access::tickets`]).
     pub(crate) principal: String,
     /// Binds the session to its origin secret. `None` for a program, which has no such secret.
     pub(super) preview_token: Option<blake3::Hash>,
 }
 
-/// The proof that a request presents in addition to its cookie.
+/// What a console request presents besides its session cookie, as protection against CSRF.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SessionProof<'a> {
-    /// No proof, which suffices only for the sessions of programs.
+    /// Only the cookie, which suffices for a program's session but not for a browser's.
     Absent,
     OriginSecret(&'a [u8]),
-    /// A hash of origin secret and session id. It appears in URLs, so only reads may accept it.
+    /// A hash of the browser's CSRF secret and the session id. It appears in URLs, so only reads may accept it.
     PreviewToken(blake3::Hash),
 }
 
@@ -123,8 +123,8 @@ impl Sessions {
         Self { process, ..self }
     }
 
-    /// Begins a session. `client` must be the same at each sign-in of a client, which rules out the ticket of a
-    /// temporary key: that changes each time.
+    /// Begins a console session. `client` must be the same at each sign-in of a client, so it cannot be the `principal`
+    /// of a temporary key, which changes each time.
     pub(super) fn begin(&self, client: &str, principal: String, proof: SessionProof<'_>, now_ms: u64) -> Session {
         // The hash is keyed, so that nobody can search for a name that collides with another client's.
         let hash = blake3::derive_key("holdfast console client", &[&self.key[..], client.as_bytes()].concat());

@@ -17,7 +17,7 @@ const LISTS: u8 = 64;
 /// Most lines in a list of sign-outs. Must stay below 256: a list of that length was stored by release 0.2.0, and ends
 /// every session that is older than its first line.
 const LINES_MAX: usize = 255;
-/// Marks a line of a sign-out list as a cutoff, by setting all bits in the random half of its id.
+/// The random half of a session id with all bits set. In a sign-out list, it also ends the client's older sessions.
 const CUTOFF: u128 = u64::MAX as u128;
 /// How long a sign-out is kept. By then its session has expired, even on a node whose clock is behind.
 const KEPT_MS: u64 = RENEWABLE_MS + SESSION_MS;

@@ -29,8 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk wait of this length is reported to the peers. They show the report only once gossip considers this node down,
 /// which takes 6 s.
 const REPORTED_AFTER: Duration = Duration::from_secs(2);
-/// The node counts as blocked once it has ignored a ping for so many polls while the disk hangs. A slow disk alone
-/// does not block it (rule Q5).
+/// While the disk hangs, the node counts as blocked once its runtime has ignored a ping for so many polls. A slow disk
+/// alone does not block it (rule Q5).
 const BLOCKED_AFTER_POLLS: u32 = 2;
 /// Most connections that the disk sentinel answers at a time.
 const ANSWERS_MAX: usize = 64;
@@ -42,7 +42,7 @@ const HANG_ADVICE: &str = "check that disk and the kernel's log. Holdfast runs, 
 const FAILURE_ADVICE: &str = "stop the node, and check the kernel's log. Copy what can be read to a new disk (`cp -a`), \
                               mount that there, and start the node. If that fails, try fsck";
 
-/// The hang or failure of the disk because of which the sentinel answers instead of the node.
+/// A hang or failure of the disk, during which a watchdog thread (the sentinel) answers clients instead of the node.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct DiskOutage {
     code: &'static str,
@@ -53,7 +53,7 @@ pub(super) struct DiskOutage {
     is_final: bool,
 }
 
-/// Signals to a port's accept loop when the disk sentinel accepts that port's connections instead.
+/// Tells a port's accept loop when to leave its connections to the watchdog thread that answers while the disk hangs.
 #[derive(Clone)]
 pub(super) struct SentinelDuty {
     pub(super) outages: watch::Receiver<Option<DiskOutage>>,
@@ -61,13 +61,13 @@ pub(super) struct SentinelDuty {
 }
 
 impl SentinelDuty {
-    /// Waits until the sentinel starts (`is_on_duty`) or stops answering at this port.
+    /// Waits until the disk watchdog starts (`is_on_duty`) or stops answering clients at this port.
     pub(super) async fn wait_until(&mut self, is_on_duty: bool) {
         let is_s3 = self.is_s3;
         let is_reached = move |outage: &Option<DiskOutage>| {
             outage.as_ref().is_some_and(|outage| outage.is_final || !is_s3) == is_on_duty
         };
-        // A sentinel that has ended is off duty for good.
+        // Once the disk watchdog's thread has ended, it never takes over the port again.
         if self.outages.wait_for(is_reached).await.is_err() && is_on_duty {
             std::future::pending().await
         }
@@ -87,7 +87,7 @@ pub struct DiskSentinel {
 }
 
 impl DiskSentinel {
-    /// Starts the sentinel's thread. Must be called within the node's tokio runtime.
+    /// Starts the watchdog thread that answers clients while the disk hangs. Call it within the node's tokio runtime.
     pub(super) fn start(
         backend: Arc<Backend>,
         reporter: FailureReporter,
@@ -97,7 +97,7 @@ impl DiskSentinel {
         let (node_runtime, (stop, stopped)) = (Handle::current(), oneshot::channel());
         let (started, has_started) = std::sync::mpsc::channel();
         let run = move || {
-            // The sentinel's runtime is built on its own thread, because dropping a runtime within another panics.
+            // The watchdog builds its runtime on its own thread, because dropping a runtime within another panics.
             let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(started.send(error)),
@@ -152,7 +152,7 @@ async fn watch_disk(
             is_final,
         };
         let outage = match failure {
-            // A full disk is no outage for the sentinel, because the node restarts until it has room.
+            // The disk watchdog does not take over for a full disk, because the node restarts until it has room.
             Some(failure) if failure.is_disk_full => None,
             Some(failure) if failure.is_hung => Some(hang(true)),
             Some(failure) => Some(DiskOutage {

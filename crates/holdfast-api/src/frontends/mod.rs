@@ -72,7 +72,7 @@ pub struct PrivatePorts {
     pub s3: SocketAddr,
     /// The loopback address of REST, also without TLS.
     pub rest: SocketAddr,
-    /// Holds back the requests at the configured ports.
+    /// Delays requests at the public ports while a program fills the store through the loopback ports.
     pub hold: RequestHold,
     stopping: ShutdownSignal,
 }
@@ -216,7 +216,7 @@ impl Frontends {
         let tls = self.s3.tls.clone();
         for (port, is_s3) in [(&mut self.s3, true), (&mut self.rest, false)] {
             let outages = outages.subscribe();
-            // The sentinel speaks only HTTP/1.1, so it takes the acceptor of S3 for both ports.
+            // The disk watchdog speaks only HTTP/1.1, so it uses S3's TLS acceptor for both ports.
             sockets.extend(
                 port.listener
                     .share_with(&SentinelDuty { outages, is_s3 }, tls.as_ref())?,

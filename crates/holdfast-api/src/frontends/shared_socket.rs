@@ -28,7 +28,8 @@ use tokio::time::{Instant, sleep};
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// The longest pause of a worker before it accepts a connection. It is reached with 63 open connections.
 const PAUSE_MS_MAX: u32 = 6;
-/// How often an unfit worker polls a backlog that is not empty.
+/// How often a worker that leaves new connections to healthier workers checks whether some still wait in the listen
+/// queue.
 const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Why a worker leaves new connections to other workers. Variants sort from the mildest to the gravest.
@@ -56,8 +57,8 @@ impl Unfit {
         backend.ready().is_err().then_some(Self::NotReady)
     }
 
-    /// How long connections must have waited before an unfit worker accepts them. A graver reason waits longer, so that
-    /// the least unfit worker gets them.
+    /// How long a worker with this problem leaves waiting connections to other workers. A graver problem waits longer,
+    /// so that the healthiest worker gets them.
     const fn patience(self) -> Duration {
         Duration::from_millis(match self {
             Self::ShortOfMemory => 25,
@@ -88,11 +89,12 @@ pub(super) struct SharedSocket {
     socket: AsyncFd<TcpListener>,
     /// Connections that may be accepted before the next pause.
     batch_left: usize,
-    /// The size of the next batch of accepts. It doubles while the backlog is filled, so pauses do not limit the rate.
+    /// How many connections the next batch accepts. It doubles while more are waiting, so that the pauses between
+    /// batches do not limit the rate.
     batch_next: usize,
     /// When the pause before the next accept ends. It is stored because the caller may cancel an accept and retry.
     pause_ends: Option<Instant>,
-    /// When this worker, being unfit, first saw connections waiting in the backlog.
+    /// When this worker first saw connections in the listen queue that it leaves to healthier workers.
     filled_since: Option<Instant>,
 }
 
@@ -129,7 +131,7 @@ impl SharedSocket {
                 readiness.clear_ready();
                 continue;
             }
-            // Lack of memory only lengthens the pauses: a burst fills the backlog even if other workers have memory.
+            // Lack of memory only slows accepting: a burst fills the listen queue even if other workers have memory.
             let unfit = unfit();
             if let Some(unfit) = unfit.filter(|unfit| *unfit > Unfit::ShortOfMemory) {
                 if self.filled_since.get_or_insert_with(Instant::now).elapsed() < unfit.patience() {
@@ -163,7 +165,6 @@ fn pause_before_accept(open_count: usize) -> Duration {
     Duration::from_millis(open_count.saturating_add(1).ilog2().min(PAUSE_MS_MAX).into())
 }
 
-/// Whether a connection waits to be accepted.
 fn has_backlog(socket: &TcpListener) -> io::Result<bool> {
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
     let ready_count = rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(socket, PollFlags::IN)], Some(&at_once)))?;

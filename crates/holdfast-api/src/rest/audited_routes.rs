@@ -114,7 +114,7 @@ impl AuditedRoute {
     }
 }
 
-/// S3's name for a request about one kind of a bucket's configuration.
+/// The name of the S3 operation, such as `PutBucketCors`, that matches a REST request for a bucket's configuration.
 fn configuration_operation(method: &Method, kind: &str) -> Option<String> {
     let verb = match (method, kind) {
         // S3 removes notification and logging rules by putting an empty document.

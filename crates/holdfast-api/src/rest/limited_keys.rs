@@ -42,8 +42,8 @@ const JUDGED_ROUTES: &[&str] = &[
     "/v1/users/{name}",
 ];
 
-/// Refuses a limited key outside [`JUDGED_ROUTES`]. Admission calls this before every handler. A route that needs no
-/// credentials has no caller.
+/// Refuses an access key with a policy or a user on routes outside [`JUDGED_ROUTES`]. It runs before every handler. A
+/// route that needs no credentials has no caller.
 pub(super) fn check(path: &MatchedPath, request: &Request) -> ApiResult<()> {
     let is_limited = request.extensions().get::<Caller>().is_some_and(Caller::is_limited);
     if is_limited && !JUDGED_ROUTES.contains(&path.as_str()) {

@@ -65,7 +65,7 @@ groups! {
     NoSuchMember {
         404 "The member or the bucket does not exist",
     }
-    /// The part of the grant no longer exists.
+    /// The part that a direct transfer wants to read or upload no longer exists.
     NoSuchPart {
         404 "The bucket, object or upload of the grant no longer exists",
     }

@@ -101,7 +101,7 @@ impl Call {
         }
     }
 
-    /// Like [`Self::open`], for a request about the bucket itself. No object affects its rights, so no record is read.
+    /// Like [`Self::open`], for a request about the bucket itself, whose authorization needs no object's record.
     pub(super) async fn open_bucket(&self, wanted: WantedAction<'_>) -> S3Result<OpenBucket> {
         Ok(self.open(wanted).await?.judge(None).await?)
     }

@@ -52,7 +52,7 @@ impl MarkerUse {
         }
     }
 
-    /// Adapts an error about a delete marker, which is created as for a read, to the operation. Others pass unchanged.
+    /// Turns a read's error about a delete marker into the one that AWS gives for this operation. Other errors stay.
     pub(super) fn refusal(self, error: S3Error, request: &S3Head) -> S3Error {
         let Some(marker) = error.marker() else { return error };
         match (self, error.code) {

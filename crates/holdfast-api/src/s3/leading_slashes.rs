@@ -14,7 +14,7 @@ use holdfast_s3::request::S3Head;
 use super::S3App;
 use crate::http::RequestInfo;
 
-/// How many slashes the request's own key has lost. It is kept among the request's extensions.
+/// How many leading slashes were dropped from the request's object key. It is kept in the request's extensions.
 #[derive(Clone, Copy)]
 struct DroppedSlashes(usize);
 

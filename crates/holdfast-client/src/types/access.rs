@@ -24,7 +24,7 @@ pub enum RightName {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct KeyRights {
-    /// The JSON text of a policy. It excludes `rights`
+    /// The JSON text of a policy. Not allowed together with `rights`
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
     /// What the key may do. The node writes the policy from this, `buckets`, `prefix` and `until`
@@ -35,7 +35,7 @@ pub struct KeyRights {
     #[cfg_attr(feature = "openapi", schema(min_items = 1))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub buckets: Option<Vec<String>>,
-    /// Only for keys with this prefix. It needs `buckets`, and excludes `admin`
+    /// Limits the rights to object keys with this prefix. Needs `buckets`, and is not allowed with the right `admin`
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
     /// From this time on, the key may do nothing. It must be in the future
@@ -61,7 +61,7 @@ pub struct NewKey {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     // Repeats the fields of `KeyRights`, because serde cannot flatten a struct and also refuse unknown fields.
-    /// The JSON text of a policy. It excludes `rights`
+    /// The JSON text of a policy. Not allowed together with `rights`
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
     /// What the key may do. The node writes the policy from this, `buckets`, `prefix` and `until`
@@ -72,7 +72,7 @@ pub struct NewKey {
     #[cfg_attr(feature = "openapi", schema(min_items = 1))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub buckets: Option<Vec<String>>,
-    /// Only for keys with this prefix. It needs `buckets`, and excludes `admin`
+    /// Limits the rights to object keys with this prefix. Needs `buckets`, and is not allowed with the right `admin`
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
     /// From this time on, the key may do nothing. It must be in the future
@@ -138,7 +138,7 @@ pub struct Key {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(format = DateTime, required = false, nullable = false))]
     pub expires: Option<String>,
-    /// Where its policy does not do what it seems to say. Absent if there is nothing to say
+    /// Warnings where the key's policy does not do what it seems to say. Absent if there are none
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(required = false))]
     pub warnings: Vec<String>,
@@ -263,7 +263,7 @@ pub struct RoleJson {
     /// When it ends. Null: never
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub until: Option<String>,
-    /// Where its policy does not do what it seems to say. Absent if there is nothing to say
+    /// Warnings where the role's policy does not do what it seems to say. Absent if there are none
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(required = false))]
     pub warnings: Vec<String>,
@@ -311,7 +311,7 @@ pub struct ProviderJson {
     pub keys: Option<String>,
 }
 
-/// All providers, or the one that was set, by name
+/// All OpenID Connect providers, or the one that was set, by name
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ProviderList {

@@ -12,7 +12,7 @@ pub struct AuditOptions {
     /// A private bucket of no user, which gets the records as objects of JSON lines
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bucket: Option<String>,
-    /// The beginning of the keys of those objects
+    /// The key prefix of the audit log's objects in `bucket`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
     /// The name of a webhook that gets the records as POSTs of JSON lines
@@ -36,7 +36,7 @@ pub struct AuditStatus {
     /// When it was last turned on or off. Null if it was never on
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub since: Option<String>,
-    /// The last options, also while it is off
+    /// The audit log's latest options, also while it is off
     pub options: AuditOptions,
     /// The time of the oldest record that the target has not confirmed
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
@@ -78,7 +78,7 @@ pub struct AuditSearch {
 #[cfg_attr(feature = "openapi", schema(as = AuditPage))]
 pub struct AuditPageJson {
     pub status: Success,
-    /// Whether the log is on now
+    /// Whether the audit log is on now
     pub enabled: bool,
     /// Newest first
     pub records: Vec<AuditRecordJson>,
@@ -115,7 +115,7 @@ pub struct AuditRecordJson {
     /// The access key, user, role or other named thing that the request is about
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// More about it, for people
+    /// Details of the audited request, for people
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
     /// An access key id, `admin`, or a job such as `(lifecycle)`. Absent unless the client has proved who it is
@@ -151,7 +151,7 @@ pub struct AuditRecordJson {
     /// The node or gateway that served it. Keys with a policy or a user do not learn it
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// All records of one request have the same
+    /// Id of the request, which all its audit records share
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_id: Option<String>,
 }

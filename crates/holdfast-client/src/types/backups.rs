@@ -31,9 +31,9 @@ pub struct BackupBucket {
     pub name: String,
     /// About how many versions it has
     pub versions: u64,
-    /// About how many bytes they have
+    /// Approximate total size of the bucket's versions
     pub bytes: u64,
-    /// Why no backup of it can be whole, such as an import that has not finished
+    /// Why no backup of the bucket can be complete, such as an import that has not finished
     pub gap: Option<String>,
     /// Its settings and configurations, in a format that has a version
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
@@ -47,7 +47,7 @@ pub struct BackupBucket {
 pub struct BackupReport {
     /// The directory or bucket, for people. At most 200 bytes are kept
     pub archive: String,
-    /// It has all that was acknowledged before this Unix millisecond, if it is whole
+    /// When the backup began, in Unix milliseconds. A complete backup has every write acknowledged before then
     #[cfg_attr(feature = "openapi", schema(maximum = 18446744073709551615u64))]
     pub began_ms: u64,
     pub is_whole: bool,
@@ -74,9 +74,9 @@ pub struct BackupStatus {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RememberArchive {
-    /// The directory or URL
+    /// The directory or URL of the backup archive
     pub archive: String,
-    /// Only asks whether the cluster knows it
+    /// Only asks whether the cluster knows the backup archive, and stores nothing
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -86,7 +86,7 @@ pub struct RememberArchive {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RememberedArchive {
     pub status: Success,
-    /// It was among the last 32 archives of this cluster
+    /// Whether the archive was among the cluster's last 32 backup archives
     pub was_known: bool,
 }
 
@@ -105,7 +105,7 @@ pub struct KnownBackups {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestoreAccess {
-    /// As the backup got it
+    /// The access keys, users, roles and similar settings, exactly as the backup received them
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub access: Value,
     /// Adds only the named encryption keys, which the objects of a single bucket may need
@@ -120,9 +120,9 @@ pub struct RestoreAccess {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RestoredAccess {
     pub status: Success,
-    /// Such as `key HF…` or `role reader`
+    /// The entries that the restore adds, such as `key HF…` or `role reader`
     pub added: Vec<String>,
-    /// These exist or existed here, and were not changed
+    /// The backup's entries that were not restored, because their names exist or existed in this cluster
     pub kept: Vec<String>,
     pub warnings: Vec<String>,
 }
@@ -132,13 +132,13 @@ pub struct RestoredAccess {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct StartRestore {
-    /// Names the backup and its bucket. Only a restore with the same text continues this one
+    /// Identifies the backup and its bucket. An interrupted restore can be continued only with the same text
     pub source: String,
-    /// As the backup got it
+    /// The bucket's settings and configurations, exactly as the backup received them
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub definition: Value,
-    /// Applies these of the configurations that act by themselves: `lifecycle`, `notification` and `replication`. The
-    /// restore must be finished
+    /// Which of the backup's `lifecycle`, `notification` and `replication` configurations to turn on. The restore must
+    /// be finished
     #[serde(default)]
     pub activate: Vec<String>,
     #[serde(default)]
@@ -150,7 +150,7 @@ pub struct StartRestore {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct FinishRestore {
-    /// Ends a restore that has not stored all versions
+    /// Ends the bucket's restore although not all versions were stored
     #[serde(default)]
     pub abandon: bool,
 }
@@ -163,7 +163,7 @@ pub struct RestoredBucket {
     /// An earlier request has begun this restore
     pub is_continued: bool,
     pub is_finished: bool,
-    /// The configurations of the backup that act by themselves, and are not applied
+    /// The backup's lifecycle, notification or replication configurations that are not turned on
     pub inactive: Vec<String>,
     pub warnings: Vec<String>,
 }

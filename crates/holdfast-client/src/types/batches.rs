@@ -59,7 +59,7 @@ pub struct BatchOutcome {
     pub bucket: String,
     /// How many objects were deleted or moved
     pub done: u64,
-    /// The others, in the order of the request
+    /// The objects that could not be deleted or moved, in the order of the request
     pub failures: Vec<BatchFailure>,
 }
 

@@ -181,13 +181,13 @@ pub struct OwnershipAnswer {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
     pub acl: Option<BTreeMap<String, Vec<String>>>,
-    /// The switches of its public access block that are on. Only a read has it, if the client may see it
+    /// The enabled settings of the bucket's public access block. Only in answer to a read, if the client may see them
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
     pub public_access_block: Option<Vec<String>>,
 }
 
-/// Exactly one of the fields
+/// A change of a bucket's owner or access settings. Exactly one field must be set
 #[derive(Default, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -229,7 +229,7 @@ pub struct NewBucketDefaults {
     pub object_ownership: String,
 }
 
-/// What holds for the buckets that say nothing else
+/// The cluster's defaults for buckets that have no setting of their own
 // This type extends `BucketDefaults`, whose released form cannot get more fields.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -334,7 +334,7 @@ pub struct BucketPolicyJson {
     pub policy: Option<String>,
     /// Whether it allows something to everybody
     pub public: bool,
-    /// Where it does not do what it seems to say. Absent if there is nothing to say
+    /// Warnings where the bucket's policy does not do what it seems to say. Absent if there are none
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(required = false))]
     pub warnings: Vec<String>,
@@ -392,7 +392,7 @@ pub struct ExpirationQuery {
 pub struct ExpiringDay {
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub at: String,
-    /// The time has come. All earlier days are counted here, too
+    /// Whether this day's objects are already due to expire. If so, it also counts those of all earlier days
     pub due: bool,
     pub objects: u64,
     pub bytes: u64,
@@ -419,7 +419,7 @@ pub struct ExpiringObject {
 pub struct Expirations {
     pub status: Success,
     pub days: Vec<ExpiringDay>,
-    /// The first twenty to go
+    /// The twenty objects that expire first
     pub soonest: Vec<ExpiringObject>,
     /// How many keys were looked at
     pub examined: u64,

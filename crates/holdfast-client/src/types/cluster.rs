@@ -49,7 +49,7 @@ pub struct ClusterJson {
     pub cluster: String,
     /// Version of the layout
     pub epoch: u64,
-    /// Partitions of the ring
+    /// Number of partitions of the ring
     pub partitions: u32,
     pub members: Vec<MemberJson>,
     /// Whether a host may have a member for each of its disks
@@ -125,7 +125,7 @@ pub struct MemberJson {
     /// State according to gossip
     #[cfg_attr(feature = "openapi", schema(schema_with = super::words::member_states))]
     pub state: Cow<'static, str>,
-    /// When it entered that state, if known
+    /// When the member entered its gossip `state`, if known
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub since: Option<String>,
     /// Whether an operator has put it in maintenance
@@ -146,7 +146,7 @@ pub struct MemberJson {
     /// Whether this is the node asked
     #[serde(rename = "self")]
     pub is_self: bool,
-    /// The member that it registered with when it joined. Only known for the node asked
+    /// The member through which this one joined the cluster. Only known for the node asked
     pub registered_with: Option<RegisteredWithJson>,
 }
 
@@ -164,13 +164,13 @@ pub struct IdleDiskJson {
     pub cause: Cow<'static, str>,
     /// The error that the host reported. May be empty
     pub error: String,
-    /// Since when it is idle, if known
+    /// Since when no member has served the directory, if known
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub since: Option<String>,
     pub what_to_do: String,
 }
 
-/// The member that another one registered with. The founder registered with itself
+/// The member through which another one joined the cluster. The founder names itself
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(as = RegisteredWith))]
@@ -185,7 +185,7 @@ pub struct RegisteredWithJson {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RefillProgress {
-    /// Stays at 99 while the member checks that nothing is missing
+    /// Progress of copying a lost disk's data back. Stays at 99 while the member checks that nothing is missing
     pub percent: u64,
     /// Seconds until the data is copied. Null if unknown
     pub left_s: Option<u64>,
@@ -220,7 +220,7 @@ pub enum HintedPartitions {
     Many(Many),
 }
 
-/// Too many to list
+/// Stands for a list of partitions that would be too long
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
@@ -266,9 +266,9 @@ pub struct Scrub {
 pub struct Forgetting {
     pub bodies: u64,
     pub bytes: u64,
-    /// The member that prevents it
+    /// The member that keeps the space of deleted objects from being freed
     pub held_by: Option<NodeJson>,
-    /// Why
+    /// Why the member `held_by` keeps space from being freed
     #[cfg_attr(feature = "openapi", schema(example = "away"))]
     pub held_because: Option<Cow<'static, str>>,
 }
@@ -279,11 +279,11 @@ pub struct Forgetting {
 #[cfg_attr(feature = "openapi", schema(as = Maintained))]
 pub struct MaintenanceState {
     pub status: Success,
-    /// The member, or the first one of a host
+    /// The member whose maintenance state this is, or the first member of the named host
     pub member: NodeJson,
     /// All members that the name stood for
     pub members: Vec<NodeJson>,
-    /// Whether they are in maintenance
+    /// Whether the named members are in maintenance
     pub maintenance: bool,
     /// Says that requests may fail during the stop, or that a host's name stood for only one of its disks
     pub warning: Option<String>,
@@ -307,7 +307,7 @@ pub struct JoinInvitation {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AcceptedClock {
     pub status: Success,
-    /// The time that it has stored, as in RFC 3339
+    /// The time that the cluster has accepted as correct, as in RFC 3339
     pub time: String,
 }
 

@@ -14,7 +14,7 @@ pub struct Drive {
     pub device: String,
     pub model: Option<String>,
     pub serial: Option<String>,
-    /// Whether this describes the drive as it last served. Another drive may have its device name by now
+    /// Whether this is the drive as last seen in service. Another drive may have its device name by now
     pub is_remembered: bool,
 }
 

@@ -7,21 +7,21 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ErasurePreview {
-    /// Whether the codes are as asked for already
+    /// Whether the requested erasure codes are already in effect
     pub changes_nothing: bool,
-    /// The cluster's default afterwards
+    /// The cluster's default erasure code after the change
     pub default_erasure: String,
     /// The buckets that convert, sorted by name
     pub buckets: Vec<ConvertedBucket>,
     /// What the members fetch from each other
     pub moved_bytes: u64,
-    /// The most that all disks hold meanwhile, beyond what they hold now
+    /// Peak of the additional space that the re-encoding needs, on all disks together
     pub extra_bytes: u64,
-    /// What the throttle allows at best. Null without a throttle
+    /// The shortest duration of the re-encoding that the bandwidth limit allows. Null without a limit
     pub duration_s: Option<u64>,
 }
 
-/// A bucket that gets another code
+/// A bucket that gets another erasure code
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConvertedBucket {
@@ -30,17 +30,17 @@ pub struct ConvertedBucket {
     pub erasure: String,
     /// What its objects take on all disks now. Null if the bucket cannot be counted now
     pub disk_bytes_before: Option<ByteBounds>,
-    /// What they take afterwards
+    /// What the bucket's objects take on all disks with the new erasure code
     pub disk_bytes: Option<ByteBounds>,
 }
 
-/// Small objects keep copies, and only the number and the total size of a bucket's objects are known
+/// Bounds of a bucket's disk space. Small objects are not erasure coded, and their share of the bytes is unknown
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ByteBounds {
-    /// With as few bytes in small objects as possible
+    /// The disk space if as few bytes as possible are in small objects
     pub min: u64,
-    /// With as many as possible
+    /// The disk space if as many bytes as possible are in small objects
     pub max: u64,
 }
 
@@ -51,15 +51,15 @@ pub struct ConversionProgress {
     pub sentence: String,
     /// The names of the buckets that convert
     pub buckets: Vec<String>,
-    /// Whether they go back to their former codes
+    /// Whether the re-encoding was cancelled, so that the buckets return to their former erasure codes
     pub is_cancelled: bool,
     pub percent: u64,
     pub partitions_done: u64,
     /// The partitions that convert now
     pub partitions_in_step: u64,
     pub partitions_total: u64,
-    /// Bytes of chunks, counted once for each member that holds a piece. Estimated from the partitions that convert
-    /// now. Null if unknown
+    /// Bytes left to re-encode, counted once for each member that holds a piece. Estimated from the partitions in
+    /// progress. Null if unknown
     pub bytes_left: Option<u64>,
     /// Seconds until the conversion ends. Null if unknown
     pub left_s: Option<u64>,

@@ -63,7 +63,7 @@ pub struct PolicyJson {
     pub users: Vec<String>,
     pub groups: Vec<String>,
     pub roles: Vec<String>,
-    /// Where it does not do what it seems to say
+    /// Warnings where the policy does not do what it seems to say
     pub warnings: Vec<String>,
 }
 
@@ -197,7 +197,7 @@ pub struct UserChange {
     /// The JSON texts of its own policies, by name. Null removes one
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inline_policies: BTreeMap<String, Option<String>>,
-    /// Replaces its groups
+    /// Replaces the user's groups
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups: Option<Vec<String>>,
     /// Groups to add it to
@@ -246,7 +246,7 @@ pub struct UserDetails {
     /// Bytes that count against its quota. Null if they cannot be counted now
     pub bytes: Option<u64>,
     pub quota: UserQuotaJson,
-    /// Why its requests may be refused: it has no policy, a disabled group, or a reference to something deleted
+    /// Why the user's requests may be refused: no policy, a disabled group, or a reference to something deleted
     pub warnings: Vec<String>,
 }
 
@@ -297,7 +297,7 @@ pub struct DeletedNames {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RoleDefinition {
-    /// Its own policy. With `policies`, this may be absent, or have only `until`
+    /// The role's inline policy. With `policies`, this may be absent, or have only `until`
     #[serde(default)]
     pub allows: KeyRights,
     /// Names of policies. To replace a role that has some, it must be sent, even if it is empty
@@ -333,7 +333,7 @@ pub struct RoleDetails {
     /// When it ends. Null: never
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub until: Option<String>,
-    /// Where it does not do what it seems to say. Absent if there is nothing to say
+    /// Warnings where the role's policy does not do what it seems to say. Absent if there are none
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(required = false))]
     pub warnings: Vec<String>,
@@ -386,7 +386,7 @@ pub struct ProviderDetails {
     pub keys: Option<String>,
 }
 
-/// All providers, or the one that was set, by name
+/// All OpenID Connect providers, or the one that was set, by name
 #[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "openapi", schema(as = ProviderList))]
@@ -407,7 +407,7 @@ pub struct AccessQuestion {
     /// Who asks. Absent: the request is unsigned
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_key_id: Option<String>,
-    /// As in a policy, with or without `s3:`
+    /// The action to check, named as in a policy, with or without `s3:`
     #[cfg_attr(feature = "openapi", schema(example = "s3:GetObject"))]
     pub action: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -451,7 +451,7 @@ pub struct AccessStep {
     pub source: String,
     #[cfg_attr(feature = "openapi", schema(schema_with = super::words::step_outcomes))]
     pub outcome: String,
-    /// Whether this step decides the request
+    /// Whether this policy or rule decides the request
     pub decides: bool,
     /// The JSON text of the statement that matches
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -61,7 +61,7 @@ pub struct StartImport {
     pub remote: String,
     /// The bucket's name at the remote. Default: the same as here
     pub source_bucket: Option<String>,
-    /// Runs no pass yet, so that the bucket's configurations can be set first
+    /// Starts the import paused, so that the bucket's configurations can be set first
     #[serde(default)]
     pub paused: bool,
 }
@@ -71,15 +71,15 @@ pub struct StartImport {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ChangeImport {
-    /// Stops or resumes the passes. Clients are served either way
+    /// Pauses or resumes the import's copying. Clients are served either way
     pub paused: Option<bool>,
     /// Further keys that may stay behind if they cannot be copied. A final `*` matches any rest
     #[serde(default)]
     pub leave_out: Vec<String>,
-    /// Lets the next passes remove the versions that `deletions_held` counts
+    /// Lets the import delete the versions that its source no longer has, which `deletions_held` counts
     #[serde(default)]
     pub allow_deletions: bool,
-    /// Begins the passes that compare everything, which a finish needs
+    /// Starts the full comparison with the source, which is needed to finish the import
     #[serde(default)]
     pub verify: bool,
 }
@@ -89,7 +89,7 @@ pub struct ChangeImport {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ImportKeys {
-    /// At most 1,000
+    /// The keys to import now, at most 1,000
     pub keys: Vec<String>,
 }
 
@@ -121,15 +121,15 @@ pub struct FinishImport {
 pub enum ImportStage {
     #[default]
     Paused,
-    /// The first pass is under way
+    /// The import's first pass over its source is under way
     Copying,
-    /// Further passes copy what changes at the source
+    /// The import keeps copying what changes at the source
     Following,
-    /// Passes compare everything, for a finish
+    /// The import compares everything with the source, so that it can be finished
     Verifying,
-    /// A pass has found no difference, apart from `problems`
+    /// A full comparison with the import's source has found no difference, apart from `problems`
     Verified,
-    /// The verification has given up, because each of its passes found changes at the source
+    /// The import has given up verifying, because each comparison found changes at the source
     StillChanging,
     Finished,
     /// A value of a later release. No server sends this word
@@ -150,45 +150,46 @@ pub struct ImportProblem {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ImportStatus {
     pub bucket: String,
-    /// Empty once the import is finished
+    /// The remote store from which the bucket is imported. Empty once the import is finished
     pub remote: String,
     pub source_bucket: String,
     pub stage: ImportStage,
-    /// The node that runs the passes
+    /// The node that runs the import
     pub node: Option<String>,
     /// When that node last reported
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub updated: Option<String>,
-    /// Passes that have ended
+    /// Number of the import's completed passes over its source
     pub passes: u64,
     /// Versions and delete markers of the source that the running pass, or else the last one, has dealt with
     pub versions_done: u64,
     pub bytes_done: u64,
-    /// What the source listed when it was last counted. Null until it has been counted
+    /// Number of versions that the import's source listed at the last count. Null before the first count
     pub versions_total: Option<u64>,
     pub bytes_total: Option<u64>,
-    /// Versions that are here, but that only a get finds at the source
+    /// Imported versions that the source returns on a GET, but omits from its listings
     pub versions_unlisted: u64,
-    /// What all passes have copied
+    /// Versions that the import has copied in all its passes
     pub versions_copied: u64,
     pub bytes_copied: u64,
-    /// The recent rate of copying
+    /// The import's recent rate of copying
     pub bytes_per_second: u64,
-    /// An estimate for the running pass
+    /// Estimated time until the import's running pass ends
     pub seconds_left: Option<u64>,
     /// Why the import makes no progress. It keeps retrying
     pub failure: Option<String>,
-    /// Versions that the source no longer has. They are half of the bucket or more, and stay until that is allowed
+    /// Versions that the import's source no longer has. As they are half of the bucket or more, deleting them needs
+    /// `allow_deletions`
     pub deletions_held: u64,
     /// Keys that cannot be copied as they are. They prevent a finish until they are left out
     pub problem_count: u64,
-    /// The first of them. The node's log names all
+    /// The first keys that cannot be imported. The node's log names all
     pub problems: Vec<ImportProblem>,
     /// Keys that cannot be copied, and that an operator has left out
     pub left_out_count: u64,
     /// Keys that changed at the source after a client wrote them here. The client's write wins
     pub conflict_count: u64,
-    /// The first of them. The node's log names all
+    /// The first keys that changed both here and at the import's source. The node's log names all
     pub conflicts: Vec<String>,
 }
 

@@ -17,7 +17,7 @@ pub const DEFAULT_COPIES_KEY: &str = "*";
 #[cfg_attr(feature = "openapi", schema(as = LayoutState))]
 pub struct LayoutStatus {
     pub status: Success,
-    /// Names this layout in `based_on`
+    /// The layout's version, which a change request sends as `based_on`
     pub stamp: String,
     pub epoch: u64,
     /// Sorted by name
@@ -31,7 +31,8 @@ pub struct LayoutStatus {
     pub progress: ChangeProgress,
     /// What each host sends at most, and receives at most. 0: no limit
     pub move_bytes_per_s: u64,
-    /// Whether that limit holds for each disk instead. It does where members are disks, until an operator sets one
+    /// Whether the bandwidth limit of data moves is per disk, not per host. It is where members are disks, until an
+    /// operator sets a limit
     pub throttle_per_disk: bool,
     /// The autopilot replaces a member that is dead for this long. 0: never
     pub replace_after_s: u64,
@@ -54,13 +55,14 @@ pub struct MemberShare {
     pub up: bool,
     /// Address of its REST endpoint, if known
     pub rest: String,
-    /// The part of all partitions of which it keeps a copy, in the buckets with the most copies
+    /// The fraction of all partitions of which the member keeps a copy, in the buckets with the most copies
     pub share: f64,
-    /// Differs from `share` in the phase `filling`
+    /// The member's fraction of the partitions before the running change. Differs from `share` in the phase `filling`
     pub share_before: f64,
-    /// Whether it has done its part of the last change. Null if it has not reported
+    /// Whether the member has done its part of the last layout change. Null if it has not reported
     pub done: Option<bool>,
-    /// What it must still send. Null while only records are copied, and if it has not reported
+    /// Bytes that the member must still send for the layout change. Null while only records are copied, and if it has
+    /// not reported
     pub bytes_left: Option<u64>,
 }
 
@@ -70,13 +72,13 @@ pub struct MemberShare {
 pub struct BucketCopies {
     pub name: String,
     pub copies: u8,
-    /// Differs from `copies` in the phase `filling`
+    /// The bucket's copies before the running change. Differs from `copies` in the phase `filling`
     pub copies_before: u8,
     /// Its code, such as `4+2`, or `off`
     pub erasure: String,
-    /// Differs from `erasure` while the bucket converts
+    /// The bucket's former erasure code. Differs from `erasure` while the bucket is re-encoded
     pub erasure_before: String,
-    /// Whether it names no code of its own
+    /// Whether the bucket follows the cluster's default erasure code
     pub erasure_is_default: bool,
 }
 
@@ -105,13 +107,13 @@ pub enum ChangePhase {
 pub struct ChangeProgress {
     pub phase: ChangePhase,
     pub sentence: String,
-    /// Of this phase. Null if unknown
+    /// Progress of the layout change's current phase. Null if unknown
     pub percent: Option<u64>,
     /// Seconds until this phase ends. Null if unknown
     pub left_s: Option<u64>,
     /// Why the change does not go on, and what to do. Null if it does
     pub stuck: Option<String>,
-    /// Absent if no bucket converts. In another phase than `converting`, the conversion waits
+    /// Progress of re-encoding buckets with another erasure code, if any. It waits unless the phase is `converting`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conversion: Option<ConversionProgress>,
 }
@@ -122,9 +124,9 @@ pub struct ChangeProgress {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct ChangeRequest {
-    /// The `stamp` of the layout that was previewed. Needed to apply the change
+    /// The version (`stamp`) of the layout that was previewed. Needed to apply the change
     pub based_on: Option<String>,
-    /// Spares, or members that are leaving, which take their share of the data
+    /// Spares or leaving members that shall get a share of the data
     pub add: Vec<String>,
     /// Members that hand their data over and leave
     pub drain: Vec<String>,
@@ -142,7 +144,7 @@ pub struct ChangeRequest {
     /// A new erasure code for all buckets with 3 copies that name none: such as `4+2`, `auto`, or `off`
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default_erasure: Option<String>,
-    /// Undoes a change that is in the phase `filling` or `converting`
+    /// Undoes the running layout change, if it is in the phase `filling` or `converting`
     pub cancel: bool,
     /// What each host sends at most, and receives at most. 0: no limit
     #[cfg_attr(feature = "openapi", schema(maximum = 18446744073709551615u64))]
@@ -150,10 +152,10 @@ pub struct ChangeRequest {
     /// The autopilot replaces a member that is dead for this long. 0: never
     #[cfg_attr(feature = "openapi", schema(format = Int64, maximum = 4294967295u32))]
     pub replace_after_s: Option<u32>,
-    /// Does without the writes that only the removed members hold
+    /// Accepts the loss of the writes that only the removed members hold
     pub give_up: bool,
-    /// Removes members without a majority, and gives up as well. If no member is named, the remaining half of a
-    /// single machine takes over, and only `give_up` gives up
+    /// Removes members without a majority, and accepts the loss of writes. If no member is named, the remaining half of
+    /// a single machine takes over, and only `give_up` accepts a loss
     pub force: bool,
     /// Makes the change although the data seem not to fit
     pub ignore_space: bool,
@@ -164,9 +166,9 @@ pub struct ChangeRequest {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MemberReplacement {
-    /// A member. In a preview also `host:NAME`
+    /// The member to replace. In a preview also `host:NAME`
     pub old: String,
-    /// A spare. In a preview also `host:NAME`, or empty to let the cluster choose
+    /// The spare that replaces the member. In a preview also `host:NAME`, or empty to let the cluster choose
     pub new: String,
 }
 
@@ -181,7 +183,7 @@ pub struct MemberUpdate {
     pub capacity_bytes: Option<u64>,
 }
 
-/// A change that would be accepted now
+/// A layout change that would be accepted now, with its preview
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ChangePreviewed {
@@ -192,11 +194,11 @@ pub struct ChangePreviewed {
     pub preview: ChangePreview,
 }
 
-/// What a change would do. Bytes and times are estimates
+/// What a layout change would do. Bytes and times are estimates
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ChangePreview {
-    /// The figures in sentences
+    /// The preview of the layout change, in sentences
     pub summary: Vec<String>,
     pub warnings: Vec<String>,
     pub members: Vec<PreviewedMember>,
@@ -207,13 +209,13 @@ pub struct ChangePreview {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erasure: Option<ErasurePreview>,
     pub moves: Vec<PlannedMove>,
-    /// The sum of the moves
+    /// Total bytes that the layout change moves
     pub bytes: u64,
-    /// What the throttle allows at best. Null without a throttle
+    /// The shortest duration of the layout change that the bandwidth limit allows. Null without a limit
     pub duration_s: Option<u64>,
-    /// The largest ratio of a member's share to its part of all capacity. 1 is even
+    /// The largest ratio of a member's share of the data to its share of the capacity. 1 is perfectly balanced
     pub balance: f64,
-    /// Null if requests fail without a further failure
+    /// The failures that the cluster tolerates during the change. Null if requests fail without a further failure
     pub tolerates_meanwhile: Option<FailureTolerance>,
     pub tolerates_afterwards: Option<FailureTolerance>,
     /// Partitions that may lose acknowledged writes. All of them, if changes of buckets, keys and
@@ -239,7 +241,7 @@ pub struct PreviewedMember {
     pub capacity_bytes: u64,
     /// Whether its role, zone or capacity changes
     pub edited: bool,
-    /// The part of all partitions of which it has a copy now
+    /// The fraction of all partitions of which the member has a copy before the change
     pub share_before: f64,
     pub share: f64,
     pub sends_bytes: u64,
@@ -265,7 +267,7 @@ pub struct PreviewedBucket {
     pub added_bytes: Option<u64>,
     /// What its surplus copies take on all disks. Null if the bucket cannot be counted now
     pub freed_bytes: Option<u64>,
-    /// For this bucket alone. Null if requests fail without a further failure
+    /// The failures that this bucket tolerates after the change. Null if requests fail without a further failure
     pub tolerates_afterwards: Option<FailureTolerance>,
 }
 
@@ -279,8 +281,7 @@ pub struct PlannedMove {
     pub bytes: u64,
 }
 
-/// Any so many nodes, or else hosts, or else zones, may fail while all buckets serve. Members that are down have
-/// been subtracted
+/// How many more nodes, hosts or zones (as alternatives) may fail while all buckets still serve requests
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct FailureTolerance {

@@ -17,7 +17,7 @@ pub struct ClockEntry {
     pub actor: String,
     /// The disk's incarnation
     pub life: String,
-    /// The tick
+    /// The highest tick (write counter) known of this actor
     pub tick: String,
 }
 
@@ -25,7 +25,7 @@ pub struct ClockEntry {
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Clock {
-    /// The replica
+    /// The replica that has this version vector
     pub node: NodeJson,
     /// The highest tick known for each incarnation of a disk
     pub clock: Vec<ClockEntry>,

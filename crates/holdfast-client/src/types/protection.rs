@@ -9,29 +9,29 @@ use super::status::Success;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct Protection {
-    /// The figures in words
+    /// How many failures the cluster survives, in words
     #[cfg_attr(feature = "openapi", schema(example = "Can lose 2 disks or 1 host."))]
     pub sentence: String,
-    /// Sentences on what limits the figures
+    /// Sentences on what limits the failures that the cluster survives
     pub notes: Vec<String>,
-    /// After the loss of any so many more disks, every acknowledged object can still be read
+    /// How many more disks may be lost while every acknowledged object stays readable
     pub disks: u64,
-    /// The same for whole hosts, instead of disks
+    /// How many more hosts may be lost while every acknowledged object stays readable
     pub hosts: u64,
-    /// The same for whole zones. It is at most 1
+    /// How many more zones may be lost while every acknowledged object stays readable. At most 1
     #[serde(default)]
     pub zones: u64,
-    /// After so many, all requests go on. Below `disks` if the last loss leaves the cluster read-only
+    /// How many more disks may be lost while all requests work. Below `disks` if the last loss leaves only reads
     pub writable_disks: u64,
-    /// After so many, no object is lost, although requests may fail
+    /// How many more disks may be lost without losing an object, although requests may fail
     pub durable_disks: u64,
     /// Whether the disks that are away already may hold the only copies of some writes
     pub is_exceeded: bool,
-    /// `disks` once all members are up and all data have moved
+    /// How many disks may be lost (`disks`) once all members are up and all data have moved
     pub healthy_disks: u64,
-    /// `hosts` once all members are up and all data have moved
+    /// How many hosts may be lost (`hosts`) once all members are up and all data have moved
     pub healthy_hosts: u64,
-    /// The buckets whose own quorums lower the figures
+    /// The buckets that survive fewer failures because of their own quorums
     pub weaker_buckets: Vec<String>,
 }
 
@@ -41,7 +41,7 @@ pub struct Protection {
 #[non_exhaustive]
 pub struct MaintenancePreview {
     pub status: Success,
-    /// Null if all requests would go on
+    /// What stopping the members would break. Null if all requests would go on
     pub warning: Option<String>,
 }
 

@@ -62,9 +62,9 @@ pub struct Recovery {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct RecoveryProposal {
-    /// Names this step, with these members, in this layout
+    /// Identifies the proposed recovery action, for these members and this layout
     pub id: String,
-    /// `replace`, `remove`, `add`, `admit`, `take_over`, `give_up` or `end_refill`
+    /// The recovery action: `replace`, `remove`, `add`, `admit`, `take_over`, `give_up` or `end_refill`
     pub step: Cow<'static, str>,
     pub summary: String,
     pub risks: Vec<String>,
@@ -72,7 +72,7 @@ pub struct RecoveryProposal {
     pub gives_up: bool,
 }
 
-/// Accepts a proposal that admits no node. [`RecoveryConsent`] has all fields
+/// Accepts a recovery proposal that admits no node. [`RecoveryConsent`] has all fields
 #[derive(Default, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -84,7 +84,7 @@ pub struct RecoveryRequest {
     pub give_up: bool,
 }
 
-/// Accepts a proposal
+/// Accepts a recovery proposal
 #[derive(Default, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = RecoveryRequest))]
 #[serde(deny_unknown_fields)]

@@ -26,7 +26,7 @@ pub struct Repair {
     /// Number of the repair since the node's start
     pub number: u64,
     pub running: bool,
-    /// Current stage
+    /// Current stage of the node's repair
     #[cfg_attr(feature = "openapi", schema(schema_with = super::words::repair_stages))]
     pub stage: Cow<'static, str>,
     /// Progress in percent. Never decreases, and is 100 only at the end
@@ -107,7 +107,7 @@ pub struct HealedJson {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Unhealed {
     pub count: u64,
-    /// The first hundred, if their names are known
+    /// The first hundred keys that could not be repaired, if their names are known
     pub keys: Vec<UnhealedKey>,
 }
 
@@ -190,7 +190,7 @@ pub struct OrphanRemoved {
     pub key: String,
     /// Its keys in the other bucket, one for each concurrent version. Empty if it was discarded
     pub recovered_as: Vec<String>,
-    /// Its versions that were recovered, but also stay orphans until their locks end
+    /// The orphan's versions that were recovered, but also stay orphans until their locks end
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub locked: u64,

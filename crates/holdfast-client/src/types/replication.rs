@@ -23,20 +23,20 @@ pub struct ReplicatedBucket {
     pub target_bucket: String,
     /// The target is a Holdfast replica, which keeps history, ids and locks. Null until it has answered
     pub keeps_versions: Option<bool>,
-    /// All of its rules are disabled
+    /// Whether all replication rules of the bucket are disabled
     pub is_paused: bool,
     /// The age of the oldest write that the target has not confirmed
     pub lag_ms: u64,
     pub writes_waiting: u64,
-    /// More writes wait than were counted
+    /// Whether more writes wait for replication than `writes_waiting` has counted
     pub has_more_waiting: bool,
-    /// Why the target gets nothing at the moment
+    /// Why nothing is replicated to the target at the moment
     pub failure: Option<String>,
     /// Some keys that cannot be sent, each with the reason
     pub problems: Vec<ReplicationProblem>,
-    /// The comparison of both listings that is under way
+    /// The running comparison of the bucket with its replication target
     pub pass: Option<ReplicationPass>,
-    /// Null until the first pass has sent what existed before the rule
+    /// The last completed replication pass. Null until the first has sent the objects older than the rule
     pub last_pass: Option<ReplicationPass>,
 }
 
@@ -52,36 +52,36 @@ pub struct ReplicationProblem {
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ReplicationPass {
-    /// The number of the last order that it carries out
+    /// The number of the last request for a replication pass that this pass fulfils
     pub order: u64,
     pub began_ms: u64,
     pub ended_ms: Option<u64>,
     pub compared: u64,
-    /// About how many the bucket has
+    /// About how many versions the replicated bucket has
     pub expected: u64,
     pub sent: u64,
     pub sent_bytes: u64,
     pub failed: u64,
-    /// At the target, but gone here
+    /// Versions that the replication target has, but this bucket no longer has
     pub surplus: u64,
-    /// Deleted at the target
+    /// Versions that the replication pass has deleted at the target
     pub pruned: u64,
-    /// It may have missed writes, because too many nodes were down
+    /// Whether the replication pass may have missed writes, because too many nodes were down
     pub has_gaps: bool,
 }
 
-/// Begins a pass now, in place of one that is under way
+/// Starts a replication pass now, in place of one that is under way
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct OrderPass {
-    /// The pass may delete this many versions at the target that are gone here
+    /// Most versions that the replication pass may delete at the target because this bucket no longer has them
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(maximum = 18446744073709551615u64))]
     pub prune_max: u64,
 }
 
-/// A pass was ordered. It has ended when `last_pass` has this number or a higher one
+/// A requested replication pass. It has ended when `last_pass` has this `order` or a higher one
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OrderedPass {
@@ -98,7 +98,7 @@ pub struct ReplicaBucket {
     pub origin: Option<String>,
     /// About when the origin last made contact, in Unix milliseconds
     pub last_contact_ms: Option<u64>,
-    /// It takes clients' writes, and refuses its origin
+    /// Whether the replica was promoted: it accepts clients' writes, and refuses replication from its origin
     pub is_promoted: bool,
 }
 
@@ -113,22 +113,22 @@ pub struct ReplicationEnd {
     pub now_ms: u64,
     pub has_versions: bool,
     pub has_lock: bool,
-    /// Clients can only read it
+    /// Whether the bucket is a replica, which clients can only read
     pub is_replica: bool,
     pub is_promoted: bool,
-    /// All members run a release that can demote a bucket
+    /// Whether all members run a release that can demote a bucket to a replica
     pub can_demote: bool,
-    /// The `id` of the bucket that fills it, or has filled it
+    /// The `id` of the bucket that replicates to this one, or did so before
     pub origin_id: Option<String>,
     /// When it was last demoted
     pub demoted_ms: Option<u64>,
-    /// An earlier failback has returned what clients wrote to it before this time
+    /// Clients' writes to this bucket before this time were already copied back to its origin by a failback
     pub returned_ms: Option<u64>,
     /// Null if it has no rule of replication
     pub ledger: Option<ReplicationLedger>,
 }
 
-/// What the target of a bucket may lack. Of several pages, the last one has the valid times and failed keys
+/// The writes that a bucket's replication target may lack. Only the last page has valid times and failed keys
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ReplicationLedger {
@@ -136,9 +136,9 @@ pub struct ReplicationLedger {
     pub rules: String,
     /// When the bucket got its target
     pub since_ms: u64,
-    /// A pass has sent what existed before the rule
+    /// Whether a pass has replicated the objects that are older than the replication rule
     pub has_passed: bool,
-    /// Versions from this date on may be unsent although nothing here names them. Null if there are none
+    /// Versions from this date on may be unreplicated although they are not listed. Null if there are none
     pub unqueued_since_ms: Option<u64>,
     /// Keys that could not be sent
     pub failed_keys: Vec<String>,
@@ -182,7 +182,8 @@ pub struct CopySettings {
     /// The bucket's `definition` in `GET /v1/backup/settings` at the origin
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub definition: Value,
-    /// The entries of `access.keys` in that answer that shall be copied. A null entry deletes an earlier copy
+    /// The access keys to copy, from `access.keys` of the origin's backup settings. A null entry deletes an earlier
+    /// copy
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub keys: Value,
     #[serde(default)]
@@ -194,9 +195,10 @@ pub struct CopySettings {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CopiedSettings {
     pub status: Success,
-    /// Such as `add quota`, `replace policy` or `remove key HF…`
+    /// The changes to the replica's settings, such as `add quota`, `replace policy` or `remove key HF…`
     pub changes: Vec<String>,
-    /// Limits set at the replica that are overwritten, and its own keys that gain rights. Check them in a dry run
+    /// The replica's own limits that the copy overwrites, and its own access keys that gain rights. Check them in a dry
+    /// run
     pub conflicts: Vec<String>,
     pub warnings: Vec<String>,
 }

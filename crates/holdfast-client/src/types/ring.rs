@@ -80,9 +80,9 @@ pub struct ChordNode {
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Finger {
-    /// Distance of that position from the node: two to this power
+    /// The Chord finger starts two to this power after the node's position
     pub power: u32,
-    /// That position, in hex
+    /// The ring position at which the Chord finger starts, in hex
     pub start: String,
     pub node: NodeJson,
     /// The node's position on the ring, in hex

@@ -37,7 +37,7 @@ pub struct SecretSummary {
     /// When it was last replaced. Null: never
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub replaced: Option<String>,
-    /// The step of a replacement that is under way
+    /// How far a running replacement of the secret is
     pub progress: Option<String>,
 }
 

@@ -16,13 +16,13 @@ pub struct TopLoad {
     pub gateway: bool,
     /// Members whose requests are missing, because they are down, did not answer, or run an older release
     pub silent: Vec<NodeJson>,
-    /// All requests that name a bucket. Its name is empty
+    /// The load of all requests that name a bucket. This entry's name is empty
     pub total: LoadRates,
     pub buckets: Vec<LoadRates>,
     /// By access key
     pub keys: Vec<LoadRates>,
     pub operations: Vec<LoadRates>,
-    /// Named `BUCKET/KEY`. A long name is cut in the middle
+    /// The load by object, named `BUCKET/KEY`. A long name is cut in the middle
     pub objects: Vec<LoadRates>,
 }
 
@@ -60,7 +60,7 @@ pub struct Overview {
     pub largest: Vec<BucketSize>,
     /// The ten busiest buckets of the last day
     pub busiest: Vec<BucketLoad>,
-    /// Null if the history cannot be read
+    /// The requests of the last day. Null if the usage history cannot be read
     pub last_day: Option<LoadSeries>,
     /// The stored bytes of up to six weeks, the oldest first
     pub stored_history: Vec<StoredSample>,
@@ -89,19 +89,19 @@ pub struct RoomLeft {
     pub copies: u64,
     /// The members on the file system that fills first
     pub limited_by: Vec<NodeJson>,
-    /// The same in a sentence
+    /// The estimate of the free capacity, in a sentence
     pub message: String,
 }
 
-/// How long the room lasts
+/// How long the free capacity lasts
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RoomForecast {
     /// Growth in the last week. Negative: shrinking. Null with less than a day of history
     pub bytes_per_day: Option<i64>,
-    /// Null without growth, or if the growth or the room is unknown
+    /// Days until the cluster is full. Null without growth, or if the growth or the free capacity is unknown
     pub days_left: Option<f64>,
-    /// The same in a sentence
+    /// The forecast of when the cluster is full, in a sentence
     pub message: String,
 }
 
@@ -134,7 +134,7 @@ pub struct BucketLoad {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LoadSeries {
-    /// When the first step began
+    /// When the first interval of the time series began
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub begins: String,
     pub step_ms: u64,

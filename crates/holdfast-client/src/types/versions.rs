@@ -66,7 +66,7 @@ pub struct VersioningJson {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required = true))]
     pub object_lock: bool,
-    /// Absent: new versions get no retention
+    /// The retention that new versions get. Absent if they get none
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
     pub default_retention: Option<DefaultRetentionJson>,
@@ -155,7 +155,7 @@ pub struct VersionPageJson {
     pub next_version: Option<String>,
 }
 
-/// An object that exists again
+/// An object that was undeleted
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Undeleted {
@@ -167,7 +167,7 @@ pub struct Undeleted {
     /// The version that is current now
     pub version_id: String,
     pub markers_removed: u64,
-    /// Whether the version was copied over the markers, because the client may not remove them
+    /// Whether the version was copied on top of the delete markers, because the client may not remove them
     pub copied: bool,
 }
 
@@ -181,7 +181,7 @@ pub enum RewindAction {
     Delete,
 }
 
-/// A key that differs from what it was
+/// A key whose current state differs from its state at the time to which the bucket is rewound
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RewindChange {
@@ -192,9 +192,9 @@ pub struct RewindChange {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
     pub version_id: Option<String>,
-    /// Size of that version; for `delete`, of the current one
+    /// Size of the version to restore; for `delete`, of the current one
     pub size: u64,
-    /// When that version was written; for `delete`, the current one
+    /// When the version to restore was written; for `delete`, the current one
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub modified: String,
 }
@@ -217,10 +217,10 @@ pub struct RewindPage {
     #[cfg_attr(feature = "openapi", schema(example = "photos"))]
     pub bucket: String,
     pub changes: Vec<RewindChange>,
-    /// Objects that stay as they are, because a lifecycle rule may have removed the version that they had then
+    /// Objects that the rewind skips, because a lifecycle rule may have removed their version of that time
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown: Vec<String>,
-    /// Present if `to` is earlier than the time since which lifecycle rules keep all old versions
+    /// The time since which lifecycle rules have kept all old versions. Present only if the rewind goes back further
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(required = false, nullable = false, format = DateTime))]
     pub kept_since: Option<String>,
@@ -230,7 +230,7 @@ pub struct RewindPage {
     pub next: Option<String>,
 }
 
-/// What protects a version
+/// The object lock of a version: its retention and legal hold
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Lock))]
 pub struct LockJson {

@@ -18,7 +18,7 @@ pub struct WebhookJson {
     pub url: String,
     /// Sent as `Authorization: Bearer`
     pub token: Option<String>,
-    /// The authority of the receiver's certificate, in PEM. Default: those of each node's system
+    /// The CA certificate for the webhook's receiver, in PEM. Default: the CAs of each node's system
     pub ca: Option<String>,
     /// A bucket with this many waiting events refuses writes that would add one. Default: 100,000
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,7 +44,7 @@ pub struct WebhookSummary {
     pub ca: Option<String>,
     /// Events in its queue. Counting stops at 1,000
     pub waiting: usize,
-    /// Counting has stopped
+    /// Whether more events are queued than `waiting` has counted
     pub more_waiting: bool,
     /// When the oldest of them was queued
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]

@@ -9,8 +9,8 @@ use holdfast_objects::server::conditions::{MemberConditions, RaisedCondition};
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::wording::{duration_text, join_names};
 
-/// The member conditions that carry the report of a backup which the cluster could not store. They cause no finding.
-/// Their `count` is the start of the backup in Unix milliseconds, and their `detail` is its archive.
+/// The entries of a member's health report that carry a backup's result which the cluster could not store. They cause
+/// no finding. `count` is the backup's start in Unix milliseconds, and `detail` is its archive.
 const UNRECORDED_WHOLE: &str = "backup_whole";
 const UNRECORDED_WITH_GAPS: &str = "backup_with_gaps";
 

@@ -21,7 +21,7 @@ impl ClusterHealth<'_> {
         let Some(conversion) = layout.conversion() else {
             return (change, findings);
         };
-        // Members report a step of a conversion as they report a move, so only the layout tells the two apart.
+        // Members report re-encoding as they report a data move, so only the layout tells the two apart.
         let is_moving = layout.is_changing() || layout.is_moving_chunks();
         if is_moving && change.phase != ChangePhase::Idle {
             let mut waiting = self.conversion_progress(&conversion, &[]);
@@ -169,7 +169,7 @@ fn extrapolate(conversion: &Conversion, reports: &[MoveReport]) -> (u64, Option<
         return (percent(done), None, None);
     }
     let later_steps = (all - done - in_step).max(0.0) / in_step;
-    // The time is estimated for each member, because each has its own speed, and the slowest ends each step.
+    // Estimates the time per member, as each has its own speed, and a batch of partitions waits for the slowest.
     let seconds = |report: &MoveReport| {
         let steps = 1.0 + later_steps * report.total as f64 / report.left.max(1) as f64;
         Some((report.left_s? as f64 * steps) as u64)

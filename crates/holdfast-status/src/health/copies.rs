@@ -59,7 +59,7 @@ fn buckets_text(names: &[&str], [one, several]: [&str; 2]) -> String {
     listed.into_iter().chain(contents).collect::<Vec<_>>().join(", ")
 }
 
-/// The members that hold the data before a joint layout, or after it.
+/// The members that hold the data before a running layout change, or after it.
 struct HomeSet {
     is_old: bool,
     members: BTreeSet<NodeId>,
@@ -88,7 +88,8 @@ impl Reach {
 }
 
 impl ClusterHealth<'_> {
-    /// The sets of homes to judge. A joint layout has two, and the worse decides, as a request needs both quorums.
+    /// The sets of homes to judge. During a layout change a request needs the old and the new quorum, so the worse
+    /// decides.
     fn home_sets(&self) -> impl Iterator<Item = HomeSet> {
         let old = (self.layout.is_joint() && !self.layout.gives_up()).then(|| HomeSet {
             is_old: true,

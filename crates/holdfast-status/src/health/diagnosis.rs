@@ -96,7 +96,8 @@ impl ClusterHealth<'_> {
         let mut diagnosis = HealthDiagnosis::of_causes(causes)?;
         match fixed_risk(diagnosis.kind) {
             None => diagnosis.risk = self.present_risk(),
-            // The findings on failing requests may have been dropped above as consequences, so the risk names them.
+            // The diagnosis may have dropped the findings on failing requests as mere consequences, so its risk text
+            // names them.
             Some(_) => diagnosis
                 .risk
                 .extend(self.failing_requests().map(|text| format!(" {text}"))),
@@ -120,7 +121,7 @@ impl ClusterHealth<'_> {
         Some(diagnosis)
     }
 
-    /// A refused member has its data, and may have writes that no other member has, so the status proposes no removal.
+    /// Diagnoses a member whose release is too old. It may have writes that no other has, so no removal is proposed.
     fn diagnose_too_old(&self, too_old: HealthFinding, findings: &[HealthFinding]) -> Option<HealthDiagnosis> {
         let is_other =
             |one: &&HealthFinding| needs_action(one.kind) && !is_consequence(one.kind) && one.text != too_old.text;

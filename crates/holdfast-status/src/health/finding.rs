@@ -11,7 +11,7 @@ use holdfast_objects::server::conditions::CLOCK_JUMPED;
 /// The advice of every finding about dead members. Only `recovery.rs` chooses among the commands that remove them.
 pub(super) const RECOVER: &str = "run `holdfast recover`, which proposes the safest step";
 
-/// The first advice for a node with an empty directory, which does not show whether its disk is new or not mounted.
+/// The first advice for a node with an empty data directory, whose disk may be either new or just not mounted.
 pub(super) const MOUNT_IT: &str = "If the data are only not mounted there, mount the disk, and restart the node.";
 
 /// The severity of a finding, which decides the colour in the console.

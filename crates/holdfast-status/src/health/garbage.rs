@@ -50,7 +50,7 @@ const fn waiting_bytes(garbage: GarbageStats) -> u64 {
 /// number of overdue deletions and overwrites, and its detail is their size in bytes.
 pub(crate) fn raise_garbage_backlog(conditions: &MemberConditions, garbage: GarbageStats) {
     let kind = FindingKind::GarbageBacklog.name();
-    // Tombstones and held bodies wait for an absent member by design, which `space_held` reports.
+    // Garbage that waits for an absent member is not overdue. The finding `space_held` reports it.
     let is_away = matches!(garbage.held, Some((_, GcBlocker::Away)));
     let excused_bytes = if is_away { garbage.held_bytes } else { 0 };
     let overdue_bytes = garbage.overdue_bytes.saturating_sub(excused_bytes);

@@ -93,7 +93,7 @@ impl ClusterHealth<'_> {
         let is_apart = |member: &&MemberStatus| !member.up && !absent.contains_key(self.host(member.id));
         let disks = members.iter().filter(is_apart).count();
         let hosts = self.host_count(members.iter().map(|member| member.id));
-        // A dead disk and the new one at its path count once.
+        // A dead disk and its replacement at the same path count as one disk.
         let is_swapped = |old: &&MemberStatus| !old.up && self.members_up().any(|new| self.has_path_of(new, old));
         let all = members.len() - members.iter().filter(is_swapped).count();
         let subject = match (absent.len(), disks) {
@@ -115,7 +115,7 @@ impl ClusterHealth<'_> {
         format!("{subject} {}.", if absent.len() + disks == 1 { one } else { several })
     }
 
-    /// The headline's count if all members are disks that are up. `has_failed`: a disk that is no member has failed.
+    /// The headline's sentence if all members are disks and up. `has_failed`: a disk that is no member has failed.
     pub(super) fn disks_up_text(&self, has_failed: bool) -> String {
         let hosts = self.host_count(self.view.members.iter().map(|member| member.id));
         let hosts = counted(hosts as u64, "host", "hosts");

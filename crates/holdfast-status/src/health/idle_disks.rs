@@ -17,23 +17,24 @@ use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::host_disks::{IdleCause, IdleDisk};
 use crate::wording::{duration_text, join_names};
 
-/// Most idle disks of one host and cause that get separate findings. More probably share a fault, and get one.
+/// Most unserved directories of one host and cause that get separate findings. More probably share a fault, and get
+/// one.
 const NAMED_APART_MAX: usize = 2;
 
 const SECRETS_WARNING: &str = "Keep the old disk for `holdfast salvage OLD_DISK` until the cluster is healthy and no \
                                object is missing, then erase it: it holds the cluster's secrets";
 
-/// An idle directory as a member reported it.
+/// A data directory that no member serves, as another member of its host reported it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ReportedDisk {
     /// The member that reported the idle directory, which runs on the same host.
     pub(crate) by: NodeId,
     pub(crate) disk: IdleDisk,
-    /// Whether a launcher retries the directory.
+    /// Whether a launcher (the parent process of a host's members) keeps trying to start a member in the directory.
     pub(crate) has_launcher: bool,
 }
 
-/// An idle directory in the health summary.
+/// A data directory that no member serves, as the health summary shows it.
 pub(crate) struct IdleDiskHealth {
     pub(crate) host: String,
     pub(crate) disk: IdleDisk,
@@ -46,10 +47,10 @@ pub(crate) struct IdleDiskHealth {
     role: DiskRole,
 }
 
-/// The role that an idle directory's member has in the cluster, which decides the advice.
+/// The cluster role of the member whose data directory is out of service, which decides the advice.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum DiskRole {
-    /// The member holds data, or is unknown.
+    /// The directory's member holds data, or is unknown.
     Serving,
     Spare,
     /// The member was removed, so no repair of its disk brings it back.
@@ -65,14 +66,14 @@ impl IdleDiskHealth {
         }
     }
 
-    /// Whether the idle directory causes the finding `disk_failed`.
+    /// Whether this unserved data directory causes the finding `disk_failed`.
     pub(super) fn is_failure(&self) -> bool {
         !self.is_planned && kind_of(self.disk.cause) == FindingKind::DiskFailed
     }
 }
 
 impl ClusterHealth<'_> {
-    /// The idle directories of all hosts, by host and path.
+    /// The data directories of all hosts that no member serves, by host and path.
     pub(super) fn idle_disks(&self) -> Vec<IdleDiskHealth> {
         let mut idle = BTreeMap::new();
         // The last report of a member is obsolete once it is being replaced: its path may have a new disk.
@@ -266,7 +267,7 @@ const fn kind_of(cause: IdleCause) -> FindingKind {
     }
 }
 
-/// The words for an idle cause in a sentence, in singular and plural.
+/// The words that say why no member serves a directory, in singular and plural.
 pub(super) const fn predicates(cause: IdleCause) -> [&'static str; 2] {
     match cause {
         IdleCause::Failed | IdleCause::Retired => ["has failed", "have failed"],

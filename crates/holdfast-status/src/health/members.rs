@@ -104,7 +104,8 @@ impl ClusterHealth<'_> {
             }
         }));
         if !swapped.is_empty() {
-            // Gives no duration of the absence, because gossip dates the last change of state, which a swap can renew.
+            // Omits for how long the member is down: gossip dates only its last change of state, which a disk swap can
+            // renew.
             let names = member_names(self.layout, swapped.iter().map(|member| member.id));
             findings.push(HealthFinding {
                 kind: FindingKind::NodeDown,

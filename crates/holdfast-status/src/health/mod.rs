@@ -87,7 +87,7 @@ pub(crate) struct ClusterHealth<'a> {
     pub(crate) buckets: &'a [NamedBucket<'a>],
     /// The reports of the members, this node included.
     pub(crate) reports: &'a BTreeMap<NodeId, MemberReport>,
-    /// The idle directories. Of several entries for one directory, the first counts.
+    /// The data directories that no member serves. Of several entries for one directory, the first counts.
     pub(crate) idle: &'a [ReportedDisk],
     /// The progress of this node's repair.
     pub(crate) repair: &'a RepairReport,

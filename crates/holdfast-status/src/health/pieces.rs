@@ -45,7 +45,7 @@ impl ClusterHealth<'_> {
         self.is_refilling(member) || piece_facts(member).is_refilling
     }
 
-    /// What the core knows, beyond the layout, when it judges a removal (rules E8, R5).
+    /// The facts beyond the layout that decide whether removing a member may lose erasure-coded data (rules E8, R5).
     pub(super) fn code_facts(&self) -> CodeFacts {
         let those = |is_meant: &dyn Fn(&MemberStatus) -> bool| {
             let meant = self.view.members.iter().filter(|member| is_meant(member));
@@ -78,7 +78,7 @@ impl ClusterHealth<'_> {
             .any(|finding| finding.kind == FindingKind::Unavailable)
     }
 
-    /// Whether every chunk has enough fragments if the idle disks that can still be read supply theirs (rule R6).
+    /// Whether every chunk has enough fragments if failed disks that can still be read supply theirs (rule R6).
     pub(super) fn are_stripes_readable_with_idle_disks(&self) -> bool {
         let mut sources = self.ids_up(|member| !self.lacks_fragments(member));
         let readable = self.idle.iter().filter(|idle| idle.disk.is_readable);

@@ -1,4 +1,4 @@
-//! Tells the core's budget which members are down or damaged (rule T1).
+//! Collects the members that are down or damaged, as inputs of the failure budget (rule T1).
 
 use holdfast_client::types::protection::Protection;
 use holdfast_core::layout::Losses;

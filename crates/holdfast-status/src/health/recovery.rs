@@ -31,17 +31,17 @@ const HALF_KNOWN_WITHIN_MS: u64 = 15_000;
 pub enum RecoveryStep {
     /// Spares take the places of dead members.
     Replace,
-    /// The remaining members share the places of dead ones.
+    /// Dead members are removed, and the remaining ones take over their partitions.
     Remove,
-    /// Spares fill the places that a removal has left empty, or relieve full disks.
+    /// Spares are added to make up for removed members, or to relieve full disks.
     Add,
     /// Nodes that have returned with an empty disk join as spares.
     Admit,
-    /// Half of a machine goes on without the other half (rule T6).
+    /// The remaining half of a single machine's disks takes over from the lost half (rule T6).
     TakeOver,
     /// Dead members are removed, although they may hold the only copies of some writes.
     GiveUp,
-    /// Members that have no complete source to refill from serve with what they have (rule T7).
+    /// Members that cannot copy all their lost data back stop waiting, and serve with what they have (rule T7).
     EndRefill,
 }
 
@@ -65,7 +65,8 @@ impl RecoveryStep {
 
 #[derive(Debug)]
 pub struct RecoveryPlan {
-    /// The plan's id, which is equal on all nodes that propose the same step for the same members and layout.
+    /// The recovery proposal's id. It is equal on all nodes that propose the same action for the same members and
+    /// layout.
     pub id: String,
     pub step: RecoveryStep,
     pub summary: String,
@@ -82,7 +83,7 @@ pub(super) struct NextStep {
     /// What `holdfast recover` says in place of `action`, while the recovery step waits for hardware.
     pub(super) action_in_recovery: Option<String>,
     pub(super) plan: Option<RecoveryPlan>,
-    /// Whether the plan should run now. If new hardware should come first, the plan is for an operator who has none.
+    /// Whether the proposed recovery should run now. If not, it is meant for an operator who has no new hardware.
     pub(super) is_ready: bool,
 }
 
@@ -167,7 +168,8 @@ impl Outage<'_> {
             return NextStep::manual(format!("{} Otherwise wait until the refill has ended.", self.revival()));
         }
         if !has_majority {
-            // The rebuild skips damaged registers, whose only intact copy may lie on the dead disks (rule T4).
+            // A forced removal rebuilds no damaged Paxos state, whose only intact copy may be on the dead disks (rule
+            // T4).
             let has_damaged_votes = health.reporting().any(|(_, report)| report.registers.is_some());
             return self.without_majority(gives_up || has_damaged_votes);
         }
@@ -189,7 +191,7 @@ impl Outage<'_> {
         health.must_give_up(self.dead.iter().copied()) || (holds_data && health.protection().is_exceeded)
     }
 
-    /// Advises on an unfinished take-over. The core replaces the lost half once each disk has a spare with enough room.
+    /// Advises on an unfinished take-over. The lost half is replaced once each of its disks has a large enough spare.
     fn rest_of_take_over(&self) -> Option<String> {
         let (health, lost) = (self.health, self.health.layout.taken_over_from());
         let is_further_loss = |dead: &&MemberStatus| health.layout.is_serving(dead.id) && !lost.contains(&dead.id);
@@ -447,8 +449,8 @@ impl ClusterHealth<'_> {
         })
     }
 
-    /// Plans to give up removed members if only that ends a rebuild: new homes wait for the repair of a damaged
-    /// register, which needs those members (rule L5).
+    /// Proposes to give up removed members if the rebuild is stuck on damaged Paxos state that only they could repair
+    /// (rule L5).
     fn end_of_stalled_removal(&self) -> Option<RecoveryPlan> {
         let is_stalled =
             (self.reporting()).any(|(_, report)| report.registers == Some(RegisterReport::NeedsRemovedHomes));
@@ -496,7 +498,7 @@ impl ClusterHealth<'_> {
         }
     }
 
-    /// The fixed risks of a recovery step. The REST route appends the warnings of the layout change's preview.
+    /// The standard warnings for a recovery action. The REST route appends those of the layout change's preview.
     fn risks_of(&self, step: RecoveryStep) -> Vec<String> {
         let is_removal = !matches!(step, RecoveryStep::Add | RecoveryStep::Admit | RecoveryStep::EndRefill);
         let damaged = self.damage_beyond_budget().filter(|_| is_removal).map(|names| {

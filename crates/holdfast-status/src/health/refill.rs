@@ -53,7 +53,7 @@ impl ClusterHealth<'_> {
         finding
     }
 
-    /// What a refill waits for, and the member that must be up and have room for it.
+    /// What blocks a member that copies its lost data back, and the member that must be up and have room to unblock it.
     fn refill_wait<'m>(&'m self, member: &'m MemberStatus) -> Option<(String, &'m MemberStatus)> {
         let with_id = |id: u64| self.view.members.iter().find(|member| member.id.0 == id);
         let awaited = with_id(self.reports.get(&member.id)?.refill_awaits?)?;
@@ -90,8 +90,8 @@ impl ClusterHealth<'_> {
         (!refilling.is_empty() && refilling.iter().all(is_stuck)).then_some(refilling)
     }
 
-    /// The advice if all members that are up have set their rows aside. Giving up would then restore no bucket, because
-    /// old rows of the registry never return (rule T7).
+    /// The advice if the disks of all running members were rolled back to an older state. Giving up would then restore
+    /// no bucket, because old rows of the registry never return (rule T7).
     pub(super) fn way_without_sound_member(&self) -> Option<&'static str> {
         self.members_up().all(|member| self.is_rolled_back(member)).then_some(
             "Stop every server, run `holdfast salvage DIR --as-last-copy` on each data directory, and start them \

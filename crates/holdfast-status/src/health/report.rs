@@ -24,7 +24,7 @@ const PATH_BYTES_KEPT: usize = 40;
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct MemberReport {
-    /// Identifies the member's run, as in gossip. A report is not valid for another run.
+    /// The random id of the member's current start, as in gossip. A report is obsolete after a restart.
     pub(crate) run: u64,
     pub(crate) version: String,
     /// The member's data directory.
@@ -53,10 +53,11 @@ pub(crate) struct MemberReport {
     /// The id of a peer that must still compare its chunks with this member to end the refill (rule E8).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) refill_awaits: Option<u64>,
-    /// The id of a member whose hints or strays keep this member's comparisons from counting towards another's refill.
+    /// The id of a member whose undelivered hints or strays keep this member from completing the refill of another's
+    /// lost disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) refill_blocker: Option<u64>,
-    /// The hash of the list of idle directories on the member's host, if there are any.
+    /// The hash of the list of data directories that no member serves on this member's host, if there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) idle_list: Option<u64>,
     /// Used and total bytes of the member's file system.
@@ -195,10 +196,11 @@ impl From<RegisterDamage> for RegisterReport {
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MoveReport {
-    /// Era and epoch of the layout for which the member moves data.
+    /// The version of the layout for which the member moves data: its era, which rises when a layout is forced, and its
+    /// epoch.
     pub stamp: (u32, u64),
     pub is_done: bool,
-    /// The work left: bytes to send, or in a joint layout without such bytes, partitions to copy from each source.
+    /// The work left: bytes to send, or while only records move, partitions to copy from each source.
     pub(crate) left: u64,
     pub left_bytes: u64,
     pub(crate) total: u64,

@@ -75,7 +75,8 @@ impl ClusterHealth<'_> {
         self.usable_spares().filter(|spare| !self.is_full(spare))
     }
 
-    /// Whether the core refuses to remove the `dead` without `--give-up`. The defaults stand for the hidden buckets.
+    /// Whether removing the `dead` may lose writes, and so needs `--give-up`. Hidden buckets count with the default
+    /// quorums.
     pub(super) fn must_give_up<'m>(&self, dead: impl Iterator<Item = &'m MemberStatus>) -> bool {
         let mut gone = self.layout.with_role(MemberRole::Gone);
         gone.extend(dead.map(|member| member.id));

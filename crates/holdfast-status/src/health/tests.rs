@@ -63,10 +63,10 @@ struct Story {
     is_settled: bool,
     /// `None`: the members are nodes, each on its own host.
     disks_per_host: Option<u64>,
-    /// The last members are spares.
+    /// How many of the members, counted from the last, are spares.
     spares: usize,
     idle: Vec<ReportedDisk>,
-    /// The default code from the founding on.
+    /// The default erasure code with which the test cluster was founded.
     code: Option<Code>,
     has_raised_default: bool,
 }

@@ -61,7 +61,8 @@ impl WantedCode {
     }
 }
 
-/// Whether an erasure code has too little parity for the W of a raised default, so that N must return to 3 (rule E1).
+/// Whether an erasure code has too little parity for the W of a default N above 3, so that N must return to 3 (rule
+/// E1).
 fn needs_three_copies(choice: CodeChoice) -> bool {
     choice.code().is_some_and(|code| code.m() == 1)
 }
@@ -146,7 +147,7 @@ pub(super) const fn is_about_codes(edit: &LayoutEdit) -> bool {
     )
 }
 
-/// The code from which a bucket converts. If it does not convert, that is its present code.
+/// The erasure code that a bucket had before its running re-encoding, or its present code if none runs.
 pub fn former_code(layout: &Layout, row: BucketSettings) -> Option<Code> {
     let target = layout.target_code(row.copies());
     let mut codes = layout.codes_of(row.copies()).into_iter();

@@ -224,7 +224,8 @@ impl PlannedChange<'_> {
             of_large.for_objects(count, n)
         };
         let (after, bytes, mut partitions_count) = (form(target), count.bytes as f64, 0);
-        // The home of a copy or of parity reads the whole chunk, and that of a data fragment only its run.
+        // To re-encode, the home of a copy or of parity reads the whole chunk, and a data fragment's home only its
+        // share.
         let read = match after {
             StorageForm::Copies(n) => n,
             StorageForm::Coded(code) => 1 + code.m(),
@@ -240,7 +241,8 @@ impl PlannedChange<'_> {
         loads.partitions_count = loads.partitions_count.max(partitions_count);
     }
 
-    /// The largest fraction of a conversion that one step covers. Old pieces stay until the new ones exist (rule E9).
+    /// The largest fraction of the partitions that is re-encoded at once. Old pieces stay until new ones exist (rule
+    /// E9).
     fn step_share(&self, loads: &MemberLoads) -> f64 {
         let count_of = |node: &NodeId| {
             let stored = self.members.get(node).and_then(|space| space.stored_bytes);
@@ -255,7 +257,8 @@ impl PlannedChange<'_> {
         let (mut all, step_share) = (0, self.step_share(loads));
         for (node, after) in &loads.stored[0] {
             let before = loads.stored[1].get(node).copied().unwrap_or(0.0);
-            // A member's use of space peaks in the first step if its part shrinks, and in the last if it grows.
+            // A member's disk use peaks in the first batch of partitions if its share shrinks, and in the last if it
+            // grows.
             let extra = (after * step_share).max(after - before * (1.0 - step_share)) as u64;
             all += extra;
             let Some(member) = preview.members.iter_mut().find(|member| member.id == node.to_string()) else {

@@ -13,8 +13,7 @@ use super::zones::with_durable_zones;
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::{bytes_text, copies_text, join_names};
 
-/// The settings of a bucket before a joint layout, and after it. The bucket's registry row is updated only
-/// later.
+/// A bucket's settings before the running layout change, and after it. Its registry row is updated only later.
 pub(crate) fn settings_in(layout: &Layout, row: BucketSettings) -> [BucketSettings; 2] {
     layout.effective_settings(row)
 }

@@ -1,4 +1,4 @@
-//! Puts the core's budget into words, for the status, previews and maintenance (rule T1).
+//! Puts the failure budget into words, for the status, previews and maintenance (rule T1).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Resolves the names in an operator's request, and turns it into a change for the core.
+//! Resolves the names in an operator's request, and turns the request into a layout change.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +44,7 @@ pub fn pin_request(request: &mut ChangeRequest, layout: &Layout, up: &BTreeSet<N
     Ok(())
 }
 
-/// Turns an operator's request into a layout change for the core. `random` distinguishes two forced layouts.
+/// Turns an operator's request into a layout change. `random` distinguishes two layouts forced without a majority.
 pub(crate) fn resolve_request(
     request: &ChangeRequest,
     zones: &ZoneTuning,

@@ -21,7 +21,7 @@ pub(crate) struct DriveGroups(BTreeSet<BTreeSet<NodeId>>);
 /// The drives that several members share.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct SharedDrives {
-    /// The groups that lower the failure budget. Their members are disks, and run without `--allow-shared-disk`.
+    /// The groups of members that share a drive without `--allow-shared-disk`, and so lower the failure budget.
     pub(crate) unintended: DriveGroups,
     /// All groups of members on one drive, including the intended ones, which only get a note.
     pub(crate) all: DriveGroups,
@@ -47,7 +47,8 @@ impl DriveGroups {
         groups.filter(|group| group.len() > 1).collect()
     }
 
-    /// How many drives may fail in the worst case, if `members_max` members may, or else `hosts_max` hosts.
+    /// How many physical drives may fail in the worst case, given a budget of `members_max` members or `hosts_max`
+    /// hosts.
     pub(crate) fn drives_within(&self, layout: &Layout, members_max: usize, hosts_max: usize) -> usize {
         let mut groups = self.with_data(layout);
         groups.sort_unstable_by_key(|group| Reverse(group.len()));
@@ -75,7 +76,7 @@ impl SharedDrives {
         let disks = drives(budget.disks);
         Budget {
             disks,
-            // If no drive may be lost, the status promises no host either.
+            // If shared drives lower the budget to zero disks, it is zero hosts too.
             hosts: if disks == 0 && budget.disks > 0 {
                 0
             } else {

@@ -50,7 +50,7 @@ impl StorageForm {
         code.map_or(Self::Copies(N_DEFAULT), Self::Coded)
     }
 
-    /// The form of the mean object of a bucket with `n` copies. Chunks of fewer than k blocks keep their copies.
+    /// Whether a bucket's mean object is erasure coded or has `n` copies. Chunks of fewer than k blocks are not coded.
     pub(crate) fn for_objects(self, count: ObjectCount, n: u8) -> Self {
         match self {
             Self::Coded(code) if count.bytes / count.objects.max(1) < coded_bytes_min(code) => Self::Copies(n),

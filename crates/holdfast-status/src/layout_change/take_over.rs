@@ -1,4 +1,4 @@
-//! The operator's side of a take-over by half of a machine: the swap that it needs, and its warnings (rule T6).
+//! Checks that the lost disks are swapped before half of a machine takes over, and warns of the risks (rule T6).
 
 use holdfast_client::types::layout::{ChangePreview, ChangeRequest};
 use holdfast_core::layout::{Half, Layout, MemberRole};

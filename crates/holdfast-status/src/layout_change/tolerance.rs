@@ -18,8 +18,8 @@ use holdfast_core::types::quorum::majority;
 
 use super::{NamedBucket, settings_in};
 
-/// Returns the tolerance of requests while the layout is joint, and once it is settled. `None`: a quorum is
-/// missing already.
+/// Returns how many failures requests tolerate during the layout change, and after it. `None`: a quorum is missing
+/// already.
 pub(super) fn tolerances(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
@@ -81,7 +81,7 @@ pub(crate) fn bucket_codes(layout: &Layout, buckets: &[NamedBucket<'_>]) -> BTre
     codes
 }
 
-/// Lowers a tolerance to what leaves k fragments of each of these stripes.
+/// Lowers the number of tolerated failures so that each of the `stripes` keeps the k fragments needed to read it.
 fn with_stripes<'a>(
     layout: &Layout,
     tolerance: FailureTolerance,
@@ -95,7 +95,7 @@ fn with_stripes<'a>(
     })
 }
 
-/// The buckets' settings before (`side` 0) or after a joint layout. Without buckets, those of a default one.
+/// The buckets' settings before (`side` 0) or after a layout change. Without buckets, those of a default one.
 fn bucket_settings<'a>(
     layout: &'a Layout,
     buckets: &'a [NamedBucket<'_>],

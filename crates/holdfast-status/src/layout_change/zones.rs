@@ -89,7 +89,8 @@ pub(crate) fn zone_advice(layout: &Layout) -> Option<String> {
     })
 }
 
-/// Lowers a preview's figure of zones, which counts only the homes of requests, to what acknowledged writes survive.
+/// Lowers the number of zones that a preview says may fail, from what quorums tolerate to what acknowledged writes
+/// survive.
 pub(super) fn with_durable_zones(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],

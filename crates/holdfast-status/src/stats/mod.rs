@@ -49,7 +49,7 @@ pub struct NodeStats {
     memory_bytes: Option<u64>,
     disk_used_bytes: Option<u64>,
     disk_total_bytes: Option<u64>,
-    /// The members for which it holds most hints
+    /// The members for which the node holds most hints
     hints: Vec<HintsOwed>,
     /// Its links to the first four other zones. Absent if there is only one zone
     #[serde(skip_serializing_if = "Vec::is_empty")]

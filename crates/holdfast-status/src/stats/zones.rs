@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ZoneLink {
     pub(crate) zone: String,
-    /// The lowest of the last round trips. Null without an open connection
+    /// The lowest recent round-trip time to the other zone. Null without an open connection
     pub(crate) round_trip_us: Option<u64>,
     /// Bytes sent since the node's start
     pub(crate) sent_bytes: u64,

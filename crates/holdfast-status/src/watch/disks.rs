@@ -22,22 +22,24 @@ use crate::health::{PATH_BYTES_MAX, ReportedDisk};
 use crate::host_disks::{IdleCause, IdleDisk};
 use crate::wording::bounded_text;
 
-/// The maximum length of an idle directory's error, and of the advice on it.
+/// The maximum length of the error about a data directory that no member serves, and of the advice on it.
 const TEXT_BYTES_MAX: usize = 240;
-/// The maximum size of an idle directory as JSON. The rest of a datagram is for the fields around it.
+/// The maximum JSON size of an entry for an unserved data directory. The rest of a datagram is for the fields around
+/// it.
 const DISK_BYTES_MAX: usize = FRONTEND_DATAGRAM_BYTES_MAX - 80;
-/// Minimum interval between requests for one idle list, because the reports of a host's workers arrive together.
+/// Minimum interval between requests for a host's list of unserved directories, as its workers' reports arrive
+/// together.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// How long a hung disk's report is valid. Its node repeats it each second until the disk answers or the process ends.
 const HANG_VALID_FOR: Duration = Duration::from_secs(10);
 
-/// The lists of idle directories that the members' reports name, by their hash.
+/// Each host's list of data directories that no member serves, by the hash with which members' reports name it.
 #[derive(Default)]
 pub(super) struct IdleLists(BTreeMap<u64, IdleList>);
 
 struct IdleList {
     asked_at: Instant,
-    /// The list's directories, each `None` until it arrives. Empty until the first has arrived.
+    /// A host's unserved data directories, each `None` until its datagram arrives. Empty until the first has arrived.
     parts: Vec<Option<IdleDisk>>,
 }
 
@@ -47,7 +49,7 @@ impl IdleLists {
         parts.is_some_and(|parts| !parts.is_empty() && parts.iter().all(Option::is_some))
     }
 
-    /// Whether to request a list of idle directories that a report has named. If so, it is marked as requested.
+    /// Whether to request the list of unserved data directories with this hash. If so, it is marked as requested.
     pub(super) fn should_ask(&mut self, hash: u64, now: Instant) -> bool {
         let is_recent = |list: &IdleList| now.duration_since(list.asked_at) < ASK_AGAIN_AFTER;
         if self.is_complete(hash) || self.0.get(&hash).is_some_and(is_recent) {
@@ -62,7 +64,7 @@ impl IdleLists {
         self.0.retain(|hash, _| is_named(*hash));
     }
 
-    /// Stores one datagram of a host's list of idle disks, unless this member has not requested that list.
+    /// Stores one entry of a host's list of unserved directories, unless this member has not requested that list.
     fn receive(&mut self, part: IdleListPart) {
         if let Some(list) = self.0.get_mut(&part.hash) {
             list.parts.resize(part.count.into(), None);
@@ -82,7 +84,7 @@ impl IdleLists {
 
 /// The last report of a member that failed.
 pub(super) struct ReceivedFailure {
-    /// The member's run when the report arrived. A later run makes the report obsolete.
+    /// The id of the member's start when its failure report arrived. A restart makes the report obsolete.
     run: Option<u64>,
     arrived: Instant,
     report: FailureReport,
@@ -212,7 +214,8 @@ fn parts_of(disks: Vec<IdleDisk>) -> impl Iterator<Item = IdleListPart> {
     })
 }
 
-/// Truncates an idle directory's texts until it fits a datagram. JSON can double their length, so it may cut again.
+/// Truncates an unserved directory's texts until they fit a datagram. JSON can double their length, so it may cut
+/// again.
 fn bounded(disk: &IdleDisk) -> IdleDisk {
     let cut = |bytes_max| IdleDisk {
         path: bounded_text(&disk.path, PATH_BYTES_MAX),

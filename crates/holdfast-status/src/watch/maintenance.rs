@@ -1,7 +1,7 @@
-//! Ends the maintenance marks that no longer say that a member is down on purpose (rule F4).
+//! Ends a member's maintenance mode once that no longer means that the member is down on purpose (rule F4).
 //!
-//! A member ends its own mark after it has run for an hour with it. The mark of a member that is down never expires,
-//! because the autopilot would then remove a machine that is away for repair. Only a later fault of its disk ends it.
+//! A member ends its own after it has run in it for an hour. While the member is down the mode never expires, because
+//! the autopilot would then remove a machine that is away for repair. Only a later fault of its disk ends it.
 
 use std::sync::Arc;
 use std::time::Duration;

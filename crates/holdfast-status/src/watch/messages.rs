@@ -48,12 +48,12 @@ pub(super) enum WatchMessage {
     SizeWanted,
     /// The sender's report about itself.
     Report(Box<MemberReport>),
-    /// The sender lacks the list of idle directories that the receiver's report names.
+    /// The sender asks for the list of unserved data directories whose hash is in the receiver's report.
     IdleWanted,
     IdlePart(IdleListPart),
     /// The sender is stopping because its disk has failed.
     Failed(FailureReport),
-    /// The sender wants the receiver's load for the next seconds.
+    /// The sender subscribes to the receiver's request load for the next seconds, for `holdfast top`.
     LoadWanted,
     Load(LoadPart),
     /// The sender is about to read the usage history, so the receiver should save its load.
@@ -68,10 +68,10 @@ pub(super) enum WatchMessage {
     LoadUnsaved(UnsavedLoad),
 }
 
-/// Some entries of one window of a member's load.
+/// One datagram of the request load that a member has measured in one interval, for `holdfast top`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct LoadPart {
-    /// The window's number, which all its parts share.
+    /// The number of the measuring interval, which all its datagrams share.
     pub(super) window: u64,
     /// The length of the window, in milliseconds.
     pub(super) ms: u64,
@@ -80,10 +80,10 @@ pub(super) struct LoadPart {
     pub(super) entries: Vec<LoadEntry>,
 }
 
-/// One of the idle directories of the sender's host.
+/// One of the data directories on the sender's host that no member serves.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct IdleListPart {
-    /// The hash of the whole list of idle directories, as in the sender's report.
+    /// The hash of the host's whole list of unserved data directories, as in the sender's report.
     pub(super) hash: u64,
     pub(super) index: u8,
     pub(super) count: u8,

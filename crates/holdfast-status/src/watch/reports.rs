@@ -69,7 +69,7 @@ impl MemberReports {
         received.filter(|(_, report)| member.facts.as_ref().is_none_or(|facts| facts.run == report.run))
     }
 
-    /// The hash of the list of idle directories that a member has reported, and when that report arrived.
+    /// When a member's report arrived, and its hash of the list of data directories that no member serves.
     pub(super) fn idle_list(&self, member: &MemberStatus) -> Option<(Instant, u64)> {
         let (at, report) = self.current(member)?;
         Some((*at, report.idle_list?))
@@ -192,8 +192,8 @@ impl WatchState {
         self.send_datagram(None, &WatchMessage::SizeWanted.encode());
     }
 
-    /// Tells the refilling members to finish without the unreachable data (rule T7). If a datagram is lost, its
-    /// member stays stuck, and the status proposes this again.
+    /// Tells members that copy lost data back to finish without what they cannot reach (rule T7). If a datagram is
+    /// lost, its member stays stuck, and the status proposes this again.
     pub fn give_up_refills(&self, _: Operator) {
         for _ in 0..2 {
             self.send_datagram(None, &WatchMessage::GiveUpRefill.encode());

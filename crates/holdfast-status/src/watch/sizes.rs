@@ -1,4 +1,5 @@
-//! Keeps a sample of the object sizes in each of the largest buckets, so that the room is weighed by bytes.
+//! Samples the object sizes of the largest buckets, so that the capacity estimate knows how many bytes are erasure
+//! coded.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

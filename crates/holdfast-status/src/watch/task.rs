@@ -20,19 +20,19 @@ use crate::json::events::EventFormatter;
 use crate::stats::requests::{RequestStats, request_stats};
 use crate::stats::{StatsWindow, node_stats};
 
-/// The watch task's tick: the interval between two batches of sampled requests.
+/// The interval at which batches of sampled requests are streamed to clients that watch the cluster.
 const TICK: Duration = Duration::from_millis(250);
 /// Ticks between two publications of this node's statistics.
 const STATS_EVERY: u32 = 8;
-/// After a client connects, the first statistics come earlier. The first view comes one tick later,
-/// when other nodes have reported theirs.
+/// After a client begins to watch the cluster, statistics are first sent at this timer tick. The cluster's state
+/// follows one tick later, when other nodes have reported theirs.
 const FIRST_STATS: u32 = 2;
 const FIRST_VIEW: u32 = 3;
-/// Ticks between two `Watching` messages. A node stops reporting after a little more than twice
-/// this time.
+/// Timer ticks between two `Watching` messages, which subscribe to other nodes' statistics. A subscription lasts a
+/// little more than twice this time.
 const WATCHING_EVERY: u32 = 16;
 const WATCHER_VALID_FOR: Duration = Duration::from_secs(10);
-/// Most requests sent to clients per tick, for all nodes together.
+/// Most sampled requests streamed to watching clients per timer tick, for all nodes together.
 const REQUESTS_PER_TICK: usize = 10;
 /// Most events of this node sent per tick. Further ones are only counted.
 const EVENTS_PER_TICK: usize = 20;
@@ -94,7 +94,7 @@ fn interval() -> Interval {
     interval
 }
 
-/// State of the task between two ticks.
+/// The state of the task that streams the cluster's events and statistics to watching clients.
 struct WatchTask {
     state: Arc<WatchState>,
     sessions: Arc<dyn SignOuts>,
@@ -107,7 +107,7 @@ struct WatchTask {
     own: Vec<Value>,
     others: Vec<Value>,
     events: usize,
-    /// Formats the events of one tick.
+    /// The formatter that the cluster events of one timer tick share.
     formatter: Option<EventFormatter>,
     before: (Instant, RequestStats),
 }
@@ -139,7 +139,7 @@ impl WatchTask {
         self.before = (Instant::now(), request_stats());
     }
 
-    /// Resets the task, because no client is watching any more.
+    /// Clears the tick count and the sampled requests, because no client watches the cluster any more.
     fn go_idle(&mut self) {
         self.ticks = 0;
         self.own.clear();
@@ -255,7 +255,8 @@ impl WatchTask {
         }
     }
 
-    /// Whether this member sends its samples in this tick. About [`REQUESTS_PER_TICK`] do, as a watcher shows no more.
+    /// Whether this member sends its sampled requests in this timer tick. About [`REQUESTS_PER_TICK`] members do, as a
+    /// watching client is shown no more.
     fn has_turn_to_send_requests(&self) -> bool {
         self.ring.as_ref().is_none_or(|ring| {
             let index = ring.members.partition_point(|member| *member < self.node);

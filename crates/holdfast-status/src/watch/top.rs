@@ -21,7 +21,7 @@ use super::messages::{LoadPart, WatchMessage};
 use crate::json::NodeNames;
 
 const WINDOW: Duration = Duration::from_secs(2);
-/// How long a window of load is current: until the next is overdue. A reader waits as long for a member's first.
+/// How long a member's load measurement counts: until its next is overdue. `holdfast top` waits as long for the first.
 const WINDOW_VALID_FOR: Duration = Duration::from_secs(3);
 /// A member measures its load for this long after it was last asked.
 const WANTED_FOR: Duration = Duration::from_secs(7);
@@ -35,11 +35,11 @@ const LISTED_MAX: usize = 25;
 #[derive(Default)]
 pub(super) struct TopWindows {
     asked_at: Option<Instant>,
-    /// The members that want this server's windows of load, each with the time when its request expires.
+    /// The members that subscribe to this server's load measurements, each with the time when that expires.
     wanted_by: BTreeMap<NodeId, Instant>,
-    /// Each member's window of load that has arrived in part, and the indexes of those parts.
+    /// Each member's load measurement that has arrived in part, and the indexes of its datagrams so far.
     arriving: BTreeMap<NodeId, (LoadPart, BTreeSet<usize>)>,
-    /// The last complete window of load of each member.
+    /// The last complete load measurement of each member.
     whole: BTreeMap<NodeId, (Instant, LoadPart)>,
 }
 
@@ -96,7 +96,7 @@ impl WatchState {
         windows.wanted_by.insert(member, Instant::now() + WANTED_FOR);
     }
 
-    /// Sends each window of load to the members in `wanted_by`, for exactly as long as that has an entry.
+    /// Sends each interval's load measurement to the subscribers in `wanted_by`, and ends when none is left.
     async fn send_windows(self: Arc<Self>) {
         let own = self.backend.server.view().node;
         let mut began = Instant::now();
@@ -131,7 +131,7 @@ impl WatchState {
 }
 
 impl TopWindows {
-    /// Stores a part of a member's window of load, and returns whether the window is now complete.
+    /// Stores one datagram of a member's load measurement, and returns whether the measurement is now complete.
     fn receive(&mut self, from: NodeId, part: LoadPart) -> bool {
         let index = part.index;
         let (window, mut indexes) = match self.arriving.remove(&from) {

@@ -14,7 +14,7 @@ use crate::rest::{App, By};
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct OnceQuery {
-    /// Refuse the request if the cluster has or had this name. Default: `false`
+    /// Refuse to create the item if its name is in use, or was used and deleted. Default: `false`
     #[serde(default)]
     pub(super) once: bool,
 }

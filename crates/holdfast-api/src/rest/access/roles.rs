@@ -27,7 +27,7 @@ const DURATION_S: u64 = 12 * 3600;
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct NameInPath {
-    /// 1 to 64 letters, digits or characters of `_+=,.@-`
+    /// The name: 1 to 64 letters, digits or characters of `_+=,.@-`
     name: String,
 }
 

@@ -62,7 +62,7 @@ pub(crate) struct SettingsAnswer {
     // Wraps the client's released type, because a new field in it would break programs that construct it.
     #[serde(flatten)]
     settings: BackupSettings,
-    /// By the name of an encryption key, a hash that tells it from other keys of that name. Absent before release 0.5.0
+    /// A fingerprint of each named encryption key, to tell apart keys of the same name. Absent before release 0.5.0
     #[schema(required = false)]
     encryption_key_fingerprints: BTreeMap<String, String>,
 }

@@ -34,7 +34,7 @@ use crate::rest::{App, By, RestState};
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct OfKind {
-    /// Which configuration
+    /// The kind of bucket configuration, such as `lifecycle` or `cors`
     #[param(schema_with = kind_names)]
     kind: String,
 }
@@ -125,7 +125,7 @@ pub(crate) async fn read(
     let stored = app.backend.configuration_document(&bucket, kind).await?;
     let mut answer = answer(&app, &bucket, kind, stored.as_deref())?;
     if kind.name == NOTIFICATION.name {
-        // Omits the backlog on error: the rules must stay readable even if the event queue cannot be read.
+        // If the event queue cannot be read, the notification rules are still returned, without their late events.
         answer.0.backlog = backlog_of(&app.backend, &bucket).await.ok();
     }
     Ok(answer)

@@ -25,7 +25,7 @@ use crate::rest::{App, By};
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct PolicyOptions {
-    /// Leave the bucket's unsigned writes as they are, even if the cluster's defaults let them follow the policy
+    /// Keep the bucket's setting for anonymous writes, even if by default a new policy would change it
     keep_unsigned_writes: Option<bool>,
 }
 

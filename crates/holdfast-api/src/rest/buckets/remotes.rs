@@ -20,7 +20,7 @@ use crate::rest::{App, By};
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct RemoteInPath {
-    /// 1 to 64 letters, digits or characters of `-_.`, beginning with a letter or digit
+    /// The remote's name: 1 to 64 letters, digits or characters of `-_.`, beginning with a letter or digit
     name: String,
 }
 

@@ -93,7 +93,8 @@ pub(crate) struct LedgerQuery {
     /// The `next` of the previous page
     #[param(nullable = false)]
     after: Option<String>,
-    /// The `id` of a bucket. If it is not the one that was filled, the ledger says that it may lack every version
+    /// The `id` of the expected replication target. If another bucket was filled, `ledger` says that any version may be
+    /// missing
     #[param(nullable = false)]
     target_id: Option<String>,
 }

@@ -20,7 +20,7 @@ use crate::rest::{App, By};
 /// Concurrent reads for the names of imported versions. They bound the wait for a page if homes are slow.
 const NAME_LOOKUPS_MAX: usize = 64;
 
-/// Selects a page.
+/// Selects a page of the list of lost objects.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct LostQuery {

@@ -31,7 +31,7 @@ use crate::rest::{App, By, RestState};
 
 /// The name of the last stage of a repair, which follows the core's stages and checks the objects' chunks.
 const OBJECTS_STAGE: &str = "objects";
-/// How often to check whether the core's part of a repair has ended.
+/// How often to check whether the node has ended its own repair, after which the objects' chunks are checked.
 const POLL: Duration = Duration::from_millis(50);
 
 /// What a repair covers.

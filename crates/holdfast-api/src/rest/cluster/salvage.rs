@@ -1,4 +1,4 @@
-//! The routes of `holdfast salvage`: it offers what old disks hold, and then asks what is still lost (rule R6).
+//! The routes by which `holdfast salvage` uploads data from old disks, and asks what is still lost (rule R6).
 
 use axum::body::{Body, to_bytes};
 use axum::extract::State;

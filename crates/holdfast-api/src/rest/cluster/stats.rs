@@ -23,7 +23,7 @@ pub(crate) struct Stats {
     failed: u64,
     bytes_in: u64,
     bytes_out: u64,
-    /// Averages since the start
+    /// The node's load, averaged since its start
     average: NodeStats,
     links: Vec<PeerLink>,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Stats {
 #[schema(as = Link)]
 struct PeerLink {
     member: NodeJson,
-    /// Whether it is open
+    /// Whether the connection to the peer is open
     up: bool,
     /// Last round trip time. 0 before the first measurement
     round_trip_us: u64,

@@ -77,9 +77,9 @@ pub(crate) struct Chunks {
 struct Chunk {
     /// Number of the chunk in the whole body, from 0
     number: u64,
-    /// The part that contains it
+    /// Number of the object's part that contains the chunk
     part: u16,
-    /// Its length
+    /// Length of the chunk
     bytes: u64,
     /// Position on the ring, in hex
     position: String,

@@ -36,7 +36,7 @@ struct FormSource {
     rest: Bytes,
     /// Counts the form's bytes outside its file. `None` while the file is being read.
     framing_bytes: Option<usize>,
-    /// Whether the parser has yet to parse the last piece.
+    /// Whether the multipart form parser has yet to parse the bytes that it received last.
     has_unparsed_piece: bool,
 }
 

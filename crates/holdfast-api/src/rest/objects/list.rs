@@ -48,7 +48,7 @@ impl ListOptions {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct KeyQuery {
-    /// Only this key. It excludes `prefix` and `delimiter`. A listing of objects takes it only with `at`
+    /// List only this key. Not allowed with `prefix` or `delimiter`. A listing of objects accepts it only with `at`
     #[param(min_length = 1, max_length = 1024)]
     pub(super) key: Option<String>,
 }

@@ -72,7 +72,7 @@ pub(crate) struct WriteQuery {
     /// Number of replicas that must sync the write, instead of the bucket's `w`
     #[param(maximum = 255)]
     pub(crate) w: Option<u8>,
-    /// `all` waits for all replicas
+    /// With `all`, the write waits for all replicas before it answers
     #[param(pattern = "^all$")]
     wait: Option<String>,
 }

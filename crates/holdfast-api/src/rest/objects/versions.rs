@@ -159,7 +159,7 @@ pub(crate) async fn restore(
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct RewindQuery {
-    /// The time to go back to
+    /// The past time to whose state the objects shall be restored
     #[param(format = DateTime)]
     to: String,
     /// Only keys with this prefix

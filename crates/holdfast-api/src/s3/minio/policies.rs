@@ -123,7 +123,7 @@ pub(super) async fn set(input: &CallInput<'_>) -> Reply {
     Ok(String::new())
 }
 
-/// Changes a user's or group's policies, and returns its grants before and after. `named` is for the audit record.
+/// Changes a user's or group's policies, and returns them before and after. `named` is for the audit record.
 async fn change_policies(
     input: &CallInput<'_>,
     holder: Holder<'_>,

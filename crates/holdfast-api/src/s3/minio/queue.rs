@@ -11,16 +11,17 @@ use tokio::sync::Mutex;
 
 use super::errors::MinioResult;
 
-/// Places for operators in the derivation queue. One may take half, three times what Terraform sends at once.
+/// How many encrypted MinIO admin calls of operators may queue for key derivation. One operator may take half, three
+/// times what Terraform sends at once.
 const OPERATOR_PLACES: usize = 64;
 const USER_PLACES: usize = 16;
-/// Lets one tenant take at most half of the places in the derivation queue.
+/// Lets one tenant fill at most half of the queue in which MinIO admin calls wait for key derivation.
 const SHARE_FACTOR: usize = 1;
 
 pub(super) struct DerivationQueue {
     operator_places: FairPool,
     user_places: FairPool,
-    /// A user acquires this lock before it waits for `turn`, so that at most one user is ahead of an operator.
+    /// Other users acquire this lock before they wait for `turn`, so that an operator waits for at most one of them.
     user_turn: Arc<Mutex<()>>,
     turn: Arc<Mutex<()>>,
 }
@@ -41,7 +42,7 @@ impl DerivationQueue {
         }
     }
 
-    /// Reserves a place in the derivation queue, or fails at once if the queue is full.
+    /// Queues an encrypted MinIO admin call for key derivation, or fails at once if the queue is full.
     pub(super) fn enter(&self, tenant: Tenant, is_operator: bool) -> MinioResult<QueuePlace> {
         let places = if is_operator {
             &self.operator_places

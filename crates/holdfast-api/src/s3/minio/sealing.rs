@@ -22,7 +22,7 @@ const ARGON2_PASSES: u32 = 1;
 const ARGON2_LANES: u32 = 4;
 const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(8_192).unwrap();
 
-/// The key derivation and cipher of a sealed body. Each variant has the value of its byte in the header.
+/// The key derivation and cipher of an encrypted MinIO admin body. Each variant's value is its byte in the header.
 #[derive(Clone, Copy)]
 enum Algorithm {
     Argon2Aes = 0,
@@ -32,7 +32,7 @@ enum Algorithm {
     Pbkdf2Aes = 2,
 }
 
-/// The part of a sealed body's header that, with the client's secret, determines the encryption key.
+/// The header fields of an encrypted MinIO admin body that, with the client's secret, determine its key.
 #[derive(Clone, Copy)]
 pub(super) struct KeyRecipe {
     salt: [u8; SALT_BYTES],
@@ -40,7 +40,7 @@ pub(super) struct KeyRecipe {
 }
 
 impl KeyRecipe {
-    /// The recipe for sealing the response to a request that is not sealed itself.
+    /// The key parameters for encrypting the response to a MinIO admin request that is not encrypted itself.
     pub(super) const fn with_salt(salt: [u8; SALT_BYTES]) -> Self {
         let algorithm = Algorithm::Argon2Aes;
         Self { salt, algorithm }
@@ -98,7 +98,7 @@ impl SealingKey {
         let mut sealed = self.recipe.salt.to_vec();
         sealed.push(self.recipe.algorithm as u8);
         sealed.extend_from_slice(&nonce);
-        // An empty body is sealed as one empty fragment.
+        // An empty body is encrypted as one empty fragment.
         let count = plain.len().div_ceil(FRAGMENT_BYTES).max(1);
         let mut fragments = plain.chunks(FRAGMENT_BYTES);
         for number in 1..=count {
@@ -112,7 +112,7 @@ impl SealingKey {
     }
 }
 
-/// The cipher for the fragments of one sealed body.
+/// The cipher for the fragments of one encrypted MinIO admin body.
 struct FragmentCipher {
     key: LessSafeKey,
     nonce: [u8; NONCE_BYTES],

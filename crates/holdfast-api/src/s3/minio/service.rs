@@ -1,5 +1,5 @@
-//! Carries out an admin call whose body has arrived: opens it, runs its handler, and seals the answer. A gateway
-//! forwards a sealed call to a node, which does the same (decision 84).
+//! Carries out a MinIO admin call: decrypts its body, runs its handler, and encrypts the answer. A gateway forwards an
+//! encrypted call to a node, which does the same (decision 84).
 //!
 //! **Invariant**: the client is authorized again after each wait, so a delayed request ends with its key's rights.
 
@@ -31,7 +31,7 @@ pub(super) struct AdminRequest {
     /// The path of the MinIO admin call.
     pub(super) call: String,
     pub(super) query: String,
-    /// The ticket that identifies the client. It becomes invalid when the client's secret is replaced.
+    /// Identifies the client, in a form that becomes invalid when the client's secret is replaced.
     pub(super) ticket: String,
     /// The facts about the client's request that policy conditions test. A gateway of release 0.4.0 omits this field.
     #[serde(default)]

@@ -109,7 +109,7 @@ impl RestClient {
             .await
     }
 
-    /// Carries out a recovery proposal whose step is `admit`, which [`Self::recover`] does not do.
+    /// Carries out a recovery proposal to admit nodes that returned with an empty disk, unlike [`Self::recover`].
     pub async fn admit_returning_nodes(&self, id: &str) -> Result<RestAnswer<ChangeApplied>, Error> {
         let consent = RecoveryConsent {
             id: id.to_owned(),
@@ -149,8 +149,8 @@ impl RestClient {
         .await
     }
 
-    /// Offers the cluster encoded data from old disks, and returns the encoded outcome of each offer. Only `holdfast
-    /// salvage` can build such offers.
+    /// Uploads records and pieces from old disks, so that the cluster can take what it has lost, and returns the
+    /// encoded outcome of each. Only `holdfast salvage` can encode `offers`.
     #[doc(hidden)]
     pub async fn salvage(&self, offers: Vec<u8>) -> Result<Bytes, Error> {
         let call = Call::new(Method::POST, &["salvage"]).body("application/octet-stream", offers);

@@ -19,8 +19,7 @@ impl RestClient {
             .await
     }
 
-    /// Like [`Self::replication_end`], but the answer's ledger says which writes the bucket with the id `target_id` may
-    /// lack.
+    /// Like [`Self::replication_end`], but lists the writes that the target bucket with the id `target_id` may lack.
     pub async fn replication_end_towards(
         &self,
         bucket: &str,

@@ -136,8 +136,8 @@ impl TransferPlan {
         Some((&part.grant, piece.offset - part.offset))
     }
 
-    /// Adopts the grants and nodes of a newer plan. Returns false if that plan describes another version or other
-    /// parts.
+    /// Adopts the fresh access tokens and nodes of a newer download plan. Returns false if that plan describes another
+    /// version or other parts.
     pub fn renew(&mut self, later: Self) -> bool {
         let same = self.dot == later.dot
             && self.parts.len() == later.parts.len()

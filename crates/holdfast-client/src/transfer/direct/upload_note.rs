@@ -94,7 +94,7 @@ struct NoteFields {
     version: u64,
 }
 
-/// The local file that remembers an open upload. It stays locked as long as this value lives.
+/// The local file that lets an interrupted upload resume. It stays locked as long as this value lives.
 pub struct UploadNote {
     path: PathBuf,
     file: File,
@@ -111,8 +111,8 @@ pub struct OpenUpload {
 }
 
 impl UploadNote {
-    /// Opens and locks the note for uploading `source` to `to`. Returns `None` if the note cannot be written, or
-    /// another process has locked it.
+    /// Opens and locks the resume file for uploading `source` to `to`. Returns `None` if that file cannot be written,
+    /// or another process has locked it.
     pub fn open(source: &SourceFile, to: &HfUri) -> Option<Self> {
         Self::open_in(&state_directory()?.join("uploads"), source, to)
     }
@@ -134,7 +134,7 @@ impl UploadNote {
         Some(Self { path, file, from, to })
     }
 
-    /// Reads from the note the upload that an earlier attempt began, if any.
+    /// Reads from the resume file the upload that an earlier attempt began, if any.
     pub fn read(&mut self, source: &SourceFile) -> Option<OpenUpload> {
         let mut fields = String::new();
         self.file.seek(SeekFrom::Start(0)).ok()?;

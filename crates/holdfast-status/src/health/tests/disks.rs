@@ -217,7 +217,7 @@ fn a_spare_comes_with_its_command() {
     );
 }
 
-/// Five disks, of which these have died and have a spare at their path.
+/// A cluster of five disks, of which those in `bays` have died and have a spare at their path.
 pub(super) fn swapped(bays: &[usize]) -> Story {
     let mut story = Story::of_disks(5 + bays.len() as u64);
     story.spares = bays.len();

@@ -10,7 +10,7 @@ use crate::host_disks::IdleCause;
 use crate::layout_change::protection_text;
 
 impl Story {
-    /// Each character names the drive of one member.
+    /// Puts the members on physical drives. Each character of `drives` names the drive of one member.
     fn on_drives(mut self, drives: &str, may_share_drive: bool) -> Self {
         for (number, drive) in (1..).zip(drives.chars()) {
             let report = self.report(number);

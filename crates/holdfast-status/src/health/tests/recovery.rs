@@ -1,4 +1,4 @@
-//! Tests of the three lines, and of the step that each failure gets.
+//! Tests of the diagnosis (problem, risk and action), and of the recovery that is proposed for each failure.
 
 use holdfast_client::types::drive::Drive;
 use holdfast_core::layout::Half;

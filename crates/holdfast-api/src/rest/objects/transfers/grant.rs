@@ -29,10 +29,11 @@ const NAME_BYTES_MAX: usize = 255;
 /// The maximum size of a grant. Longer ones are rejected unread.
 const BYTES_MAX: usize = 144 + KEY_BYTES_MAX + 2 * NAME_BYTES_MAX + TOKEN_CHARS_MAX;
 
-/// The operation that a grant allows, and its expiry.
+/// A signed, expiring permission to read or upload one part of an object at any node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Grant {
-    /// Who requested the grant: a ticket ([`holdfast_objects::access::tickets`]).
+    /// Who requested the permission, in a form that a replaced secret invalidates
+    /// ([`holdfast_objects::access::tickets`]).
     pub(crate) principal: String,
     /// When the grant expires, in Unix milliseconds.
     pub(crate) expires_ms: u64,
@@ -42,7 +43,6 @@ pub(crate) struct Grant {
     pub(crate) bucket_id: BucketId,
     /// Key of the object.
     pub(crate) key: String,
-    /// The operation that the grant allows.
     pub(crate) may: GrantedOperation,
 }
 

@@ -37,7 +37,7 @@ pub(in crate::rest) struct PartHeaders {
     /// Checksum of the part. This or another `x-amz-checksum-*` is required
     #[param(rename = "x-amz-checksum-crc64nvme", nullable = false)]
     crc64nvme: Option<String>,
-    /// Verified if present
+    /// MD5 of the part, which is verified if present
     #[param(rename = "Content-MD5", nullable = false)]
     content_md5: Option<String>,
 }

@@ -35,7 +35,7 @@ use crate::rest::objects::version_query::VersionQuery;
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, NoSuchObject, NotThisNode, ReadFaults};
 use crate::rest::query::Query;
 
-/// Default and maximum lifetime of a grant, in seconds.
+/// Default and maximum lifetime of a grant (a signed permission to transfer one part), in seconds.
 const EXPIRES_S_MAX: u64 = 600;
 /// Most chunks, and most parts, that one page of a download plan lists.
 const PAGE_CHUNKS: usize = 1_024;
@@ -119,7 +119,7 @@ impl<'a> NodeTable<'a> {
     }
 }
 
-/// What all grants of one response share.
+/// The fields shared by all grants (signed permissions to transfer one part) of one response.
 struct GrantIssuer<'a> {
     backend: &'a Backend,
     bucket: &'a Bucket,
