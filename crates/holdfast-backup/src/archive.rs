@@ -86,8 +86,8 @@ impl BackupArchive {
             key,
             name,
         };
-        // Ignores the archive's marker file when it reads first versions, because whoever has overwritten the files may
-        // have replaced the marker, too.
+        // Recovering an archive from the oldest S3 versions of its files ignores the file that identifies its format
+        // and key, because whoever has overwritten the files may have replaced that one, too.
         if purpose == ArchivePurpose::ReadDeleted && archive.store.read_first_versions().await? {
             return archive.open_without_marker(purpose, wrong_key).await;
         }

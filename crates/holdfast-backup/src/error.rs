@@ -24,7 +24,7 @@ pub(crate) fn damaged(file: &str, how: &str) -> Error {
     }
 }
 
-/// Separates damage, which concerns one file, from a failure of the store, which ends the command.
+/// Separates a damaged archive file (the inner error) from a failure of the archive's store, which ends the command.
 pub(crate) fn split_damage<T>(outcome: Result<T, Error>) -> Result<Result<T, Error>, Error> {
     match outcome {
         Err(error) if !error.has_code(DAMAGED) => Err(error),

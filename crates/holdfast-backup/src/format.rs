@@ -50,9 +50,9 @@ pub struct BackupSummary {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct BackupReceipt {
-    /// The ids of the earlier backups whose dates are not earlier, because some clock was wrong.
+    /// The ids of the backups that were made before this one, but are not dated earlier because a clock was wrong.
     pub(crate) follows: Vec<String>,
-    /// The list files that no summary named when this backup ended, which `forget` may therefore delete.
+    /// The list files that no backup referred to when this backup ended, which `forget` may therefore delete.
     pub(crate) leftovers: Vec<String>,
     /// The options of the audit log, or `None` if the log was off.
     pub(crate) audit: Option<SavedAudit>,
@@ -131,7 +131,7 @@ pub(crate) struct SavedPart {
     pub(crate) extents: Vec<PackExtent>,
 }
 
-/// A range of bytes in a pack, counted without the authentication tags of its blocks.
+/// A byte range in a pack (an archive file of encrypted bodies), counted without the authentication tags.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PackExtent {

@@ -130,7 +130,7 @@ impl<'a> NodeAttempts<'a> {
         Ok(())
     }
 
-    /// Resets the count of failures, so that long work may fail any number of times as long as it advances in between.
+    /// Resets the retry count after progress, so that a long transfer gives up only after consecutive failures.
     pub(crate) const fn note_progress(&mut self) {
         self.failures = 0;
     }

@@ -137,7 +137,7 @@ impl<'a> PackWriter<'a> {
     }
 }
 
-/// Consecutive blocks of a pack, decrypted.
+/// Consecutive decrypted blocks of a pack, which is an archive file with the bodies of objects.
 pub(crate) struct PackSpan {
     pack: String,
     blocks: Range<u64>,
@@ -179,12 +179,12 @@ impl PackSpan {
         })
     }
 
-    /// The range of the pack's bytes that this span holds.
+    /// The byte range of the pack file that these decrypted blocks cover.
     const fn range(&self) -> Range<u64> {
         self.blocks.start * BLOCK_BYTES..self.blocks.end * BLOCK_BYTES
     }
 
-    /// The longest prefix of the range `wanted` that this span holds. Fails if it touches a damaged block.
+    /// The longest prefix of the byte range `wanted` in these decrypted blocks. Fails if it touches a damaged block.
     fn bytes_of(&self, wanted: &Range<u64>) -> Result<Bytes, Error> {
         let Range { start, end } = self.range();
         let held = wanted.start..wanted.end.min(end);

@@ -30,7 +30,7 @@ pub struct ArchiveBucket {
     s3: S3Client,
     /// The bucket and key prefix of the archive. The prefix is empty, or ends with a slash.
     root: HfUri,
-    /// The first version of each file. If set, reads use these instead of the current versions.
+    /// The oldest S3 version of each archive file. If set, reads use these instead of the current versions.
     pub(crate) first_versions: Option<versions::FirstVersions>,
 }
 

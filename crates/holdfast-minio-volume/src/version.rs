@@ -27,7 +27,7 @@ pub(crate) struct StoredVersion {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct BodyPart {
     pub file: String,
-    /// Where the part begins in the file.
+    /// The offset in `file` at which this part of the object's body begins.
     pub offset: u64,
     /// The part's size in bytes, without the hashes between its blocks.
     pub size: u64,

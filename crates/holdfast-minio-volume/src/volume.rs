@@ -112,7 +112,7 @@ impl MinioVolume {
     pub fn buckets(&self) -> Result<(Vec<String>, Vec<String>), VolumeError> {
         let mut names = Vec::new();
         let mut visit = |name: &[u8], kind| {
-            // Lists a symbolic link as a bucket, so that the survey reports it.
+            // Lists a symbolic link as a bucket, so that the check before the import reports it.
             if matches!(kind, FileType::Directory | FileType::Symlink) && name[0] != b'.' && name != b"lost+found" {
                 names.push(String::from_utf8_lossy(name).into_owned());
             }

@@ -78,8 +78,8 @@ pub struct LoadedRows {
     /// The keys at which scans have met an I/O error. They are kept because a repeated scan may take long to fail
     /// again.
     failed_at: Vec<(Space, Vec<u8>)>,
-    /// The ids between which a partition's chunk headers were read, both inclusive. The headers only
-    /// stay in the engine's caches, because chunks change without the core's batches.
+    /// The ids between which a partition's chunk headers were preloaded, both inclusive. The headers are not kept here,
+    /// only in the engine's caches, because chunks change outside the core's batches of writes.
     chunks: Vec<(Partition, Option<ChunkId>, Option<ChunkId>)>,
     /// The start positions of chunk header scans that failed with an I/O error.
     chunks_failed_after: Vec<(Partition, Option<ChunkId>)>,
@@ -158,7 +158,7 @@ impl LoadedRows {
         self.chunks_failed_after.contains(&(partition, after))
     }
 
-    /// Discards the loaded rows as stale, but keeps the I/O errors so that the step does not retry those reads.
+    /// Discards the preloaded rows as stale, but keeps the I/O errors so that the core does not retry those reads.
     pub(crate) fn keep_only_failures(&mut self) {
         self.rows.retain(|row| row.value == Err(ReadError::Io));
         self.ranges.clear();
@@ -205,8 +205,8 @@ impl RowLoader for Recorder<'_> {
             }
             next
         });
-        // After an error the loaded range ends at its last good row, so that the step continues from the engine and
-        // meets the damage itself.
+        // After an error the preloaded range ends at its last good row, so that the core's scan continues in the engine
+        // and meets the damage itself.
         if has_stopped || scanned.is_err() {
             range.end_at_last_row();
         } else {

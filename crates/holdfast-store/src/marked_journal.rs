@@ -56,8 +56,8 @@ impl MarkedJournal {
             directory: directory.to_owned(),
             file: options.write(true).create(true).truncate(false).open(&path)?,
             mark: SyncMark {
-                // Keeps the previous run's entries for the keyspaces, because each stays true as long as its keyspace
-                // has the same version.
+                // Keeps what the previous run's sync mark says about each keyspace, because that stays true as long as
+                // the keyspace has the same version file.
                 keyspaces: SyncMark::read(directory).unwrap_or_default().keyspaces,
                 ..SyncMark::default()
             },
@@ -136,8 +136,8 @@ impl MarkedJournal {
         ))
     }
 
-    /// Updates the mark with a keyspace's version and the journal file that it needs. fjall keeps the journal that was
-    /// current when a memtable got its first row, until that memtable is flushed.
+    /// Records in the journal's sync mark a keyspace's version and the journal file that it needs. fjall keeps the
+    /// journal that was current when a memtable got its first row, until that memtable is flushed.
     fn note_keyspace(&mut self, KeyspaceState { id, version, memtable }: KeyspaceState) {
         let of_memtable = memtable.map(|memtable| {
             let seen = self.memtables.get(&id).filter(|(seen, _)| *seen == memtable);
@@ -145,8 +145,8 @@ impl MarkedJournal {
             self.memtables.insert(id, (memtable, journal));
             journal
         });
-        // Keeps the older required journal while the keyspace's version is unchanged, because an earlier memtable may
-        // still wait for its flush, which would raise the version.
+        // The keyspace needs the same journal file as before while its version is unchanged, because an earlier
+        // memtable may still wait for its flush, which would raise the version.
         let known = self.mark.keyspaces.get(&id).filter(|known| known.version == version);
         let needed_journal = known.and_then(|known| known.needed_journal).or(of_memtable);
         let keyspace = SyncedKeyspace {

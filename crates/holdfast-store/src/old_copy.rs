@@ -108,8 +108,8 @@ fn copy_kept_rows(old: &OldStore, new: &RowStore) -> io::Result<()> {
     for space in KeptData::of_old_copy(None).spaces {
         copy_rows(new, KeyspaceId::Space(*space), old.rows(*space, &[]))?;
     }
-    // Marks the rows as rolled back, and requests a scrub: a damaged index may have lost the removal of an entry, which
-    // only a scrub notices.
+    // Marks the new rows as rolled back, and requests a scrub: the damaged chunk index may still list a removed piece,
+    // which only a scrub notices.
     let marks = [ROLLED_BACK_KEY, SCRUB_DUE_KEY].map(meta_row);
     new.commit(marks).map_err(StoreFailure::into_io)
 }
@@ -148,7 +148,7 @@ pub(crate) fn ensure_dir(disk: &Disk, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes the contents of a directory, but keeps the directory, because `rows.next` marks the rows as condemned.
+/// Removes a directory's contents but keeps the directory, because `rows.next` marks the rows to be set aside.
 fn empty_dir(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;

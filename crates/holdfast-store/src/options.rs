@@ -28,7 +28,7 @@ pub enum MetadataPlace {
 pub enum MetadataRepair {
     /// If the segments are older than the rows, a member with peers sets its rows aside and refills them (rule T7).
     Refill,
-    /// The member keeps its rows, even if the segments are older.
+    /// The member keeps the rows on its metadata device, even if the segments on its data disk are older.
     KeepRows,
 }
 

@@ -129,7 +129,7 @@ impl Reclaimer {
                 self.measure(rows);
                 space.ask();
                 on_idle();
-                // Schedules another round, because the freed space may suffice for a merge that did not fit before.
+                // Reclaims again, because the freed space may suffice for a merge that did not fit before.
                 self.wake();
             }
         }

@@ -68,7 +68,7 @@ pub(crate) struct KeyspaceState {
     /// fjall's number for the keyspace.
     pub id: u64,
     pub version: u64,
-    /// The id of the active memtable, or `None` if it is empty. Its rows are in no table of `version`.
+    /// The id of the active memtable, or `None` if it is empty. Its rows are in none of the keyspace's tables yet.
     pub memtable: Option<u64>,
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct KeyspaceState {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Written {
     pub bytes: u64,
-    /// A sequence number that the last written batch reaches, and no earlier one.
+    /// A sequence number that lies above all batches before the last written one, and not above that one.
     pub last_seqno: Option<u64>,
 }
 
@@ -397,7 +397,8 @@ impl RowStore {
 
     pub(crate) fn keyspace_states(&self) -> Vec<KeyspaceState> {
         let state = |keyspace: &Keyspace| {
-            // Reads the version before the memtable, so that the version cannot include a flush of that memtable.
+            // Reads the keyspace's version before its memtable, so that the version cannot include that memtable's
+            // flush.
             let version = keyspace.tree.current_version().id();
             let memtable = keyspace.tree.active_memtable();
             KeyspaceState {
@@ -510,7 +511,7 @@ fn keep_last_of_each_key<K: AsRef<[u8]>>(changes: &mut Vec<(KeyspaceId, K, Optio
     if keep.iter().all(|keep| *keep) {
         return;
     }
-    // Pops the flags in `keep` from the end, which is the order of `changes`, because they were collected in reverse.
+    // `keep` was collected in reverse, so popping it yields each change's flag in the order of `changes`.
     changes.retain(|_| keep.pop().unwrap_or(true));
 }
 

@@ -51,10 +51,10 @@ struct SyncState {
 /// finished.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Idle {
-    /// The next step is a flush, because memtables may hold rows. That is also so after a start.
+    /// An idle store first flushes its memtables, because they may hold rows. That is also so after a start.
     #[default]
     Flush,
-    /// The memtables were flushed, and the next step releases their memory.
+    /// The idle store has flushed its memtables, and will release their memory next.
     Release,
     /// No memory is left to release, and the idle timer is off.
     Done,

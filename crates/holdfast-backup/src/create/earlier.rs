@@ -21,7 +21,7 @@ pub(super) struct EarlierBodies<'a> {
     access: &'a Value,
     /// The archive's earlier backups, oldest first.
     pub(super) backups: Vec<BackupSummary>,
-    /// The notes of interrupted backups, which list bodies that are copied already, by bucket.
+    /// By bucket, the files in which interrupted backups have listed the bodies that they had already copied.
     notes: HashMap<String, Vec<ListAddress>>,
     packs: SoundPacks,
 }
@@ -50,8 +50,8 @@ impl<'a> EarlierBodies<'a> {
 
     pub(super) fn of_bucket(&self, name: &str) -> BucketBodies<'_> {
         let having = || self.backups.iter().rev().filter(|backup| backup.bucket(name).is_some());
-        // Reuses bodies from the latest backup with gaps, the largest one with gaps, and the last complete backup. A
-        // backup with gaps may lack what the complete one has, and the latest may lack most.
+        // Reuses bodies from the last complete backup, and from the latest and the largest incomplete one after it. An
+        // incomplete backup may lack what the complete one has, and the latest may lack most.
         let with_gaps = having().take_while(|backup| !backup.is_whole());
         let largest = with_gaps
             .clone()
@@ -104,13 +104,13 @@ impl<'a> EarlierBodies<'a> {
 /// Finds the reusable bodies of one bucket, by walking the lists of earlier backups in step with the bucket's listing.
 pub(super) struct BucketBodies<'a> {
     earlier: &'a EarlierBodies<'a>,
-    /// The earlier lists that begin after the last listed page, sorted by their first keys.
+    /// The list files of earlier backups that begin after the bucket's last listed page, sorted by their first keys.
     ahead: VecDeque<&'a ListAddress>,
     begun: Vec<&'a ListAddress>,
     /// The earlier list that was read last. It is cached because the next page usually begins in it.
     loaded: Option<(&'a ListAddress, Vec<SavedVersion>)>,
-    /// The stamps of the versions that the cluster could not decrypt when it listed them. Their bodies are not reused
-    /// but read from the cluster, and a read that fails becomes a gap.
+    /// The stamps (opaque write ids) of the versions that the cluster could not decrypt when it listed them. Their
+    /// bodies are read from the cluster instead of being reused, and a failed read makes the backup incomplete.
     pub(super) erased: HashSet<String>,
 }
 
@@ -126,8 +126,8 @@ impl BucketBodies<'_> {
             self.begun.push(list);
         }
         self.begun.retain(|list| list.last_key >= first.key);
-        // Resumes at the earlier backup's list that was read last, so that a key with very many versions does not cause
-        // all its lists to be read for every page.
+        // Searches the earlier backups' list files from the cached one on, so that a key with very many versions does
+        // not cause all its list files to be read for every page of the listing.
         let resumed = (self.loaded.as_ref()).and_then(|(loaded, _)| self.begun.iter().position(|list| list == loaded));
         self.begun.rotate_left(resumed.unwrap_or_default());
         let has_body = |version: &PortableVersion| !version.is_marker && !self.erased.contains(&version.stamp);
@@ -159,7 +159,7 @@ impl BucketBodies<'_> {
     }
 }
 
-/// The key, version id and stamp, which together identify one write in a bucket.
+/// The key, version id and stamp (the cluster's opaque write id), which together identify one write in a bucket.
 pub(super) fn identity(version: &PortableVersion) -> [String; 3] {
     [version.key.clone(), version.id.clone(), version.stamp.clone()]
 }

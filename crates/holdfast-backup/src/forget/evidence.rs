@@ -37,7 +37,7 @@ pub struct ForgetOrder {
 #[derive(Clone, Copy, Default, Debug)]
 pub struct ForgetOutcome {
     pub freed_bytes: u64,
-    /// The number of lists that are kept although no known backup names them.
+    /// How many list files (of saved versions) `forget` keeps although no known backup names them.
     pub spared_lists: u64,
 }
 
@@ -102,7 +102,7 @@ async fn find_unused(archive: &BackupArchive, order: &ForgetOrder) -> Result<(Ve
                     continue;
                 }
                 RECEIPTS | BACKUPS => return Err(changed_meanwhile()),
-                // Keeps notes and their packs, because a killed backup resumes from them.
+                // Keeps the progress files of interrupted backups, and their packs, so that those can resume.
                 NOTES => true,
                 LISTS => !order.deletes_leftovers && !known_lists.contains(&file),
                 _ => false,

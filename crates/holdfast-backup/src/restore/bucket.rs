@@ -1,4 +1,4 @@
-//! Cuts the lists of a bucket into requests. Keys are restored concurrently, and the versions of a key oldest first.
+//! Splits a bucket's saved versions into restore requests. Keys run concurrently, and a key's versions oldest first.
 //!
 //! **Invariant**: a request that continues a key begins with the last version that was sent, so that the node ranks the
 //! new versions above it.
@@ -74,8 +74,8 @@ impl BucketFill<'_> {
         Ok(())
     }
 
-    /// Sends a batch of versions in one or more requests. `before` is the last version that was sent of a key that
-    /// another list has begun.
+    /// Restores a batch of versions in one or more requests. If a key's versions span several list files, `before` is
+    /// the last of them that was already sent.
     async fn send_batch<'v>(
         &self,
         mut batch: &'v [SavedVersion],
@@ -124,8 +124,8 @@ fn batches(versions: &[SavedVersion]) -> Vec<&[SavedVersion]> {
     batches
 }
 
-/// How many versions of a batch go into the next request. It never ends at a hidden sibling, which must share a request
-/// with the visible version that follows it.
+/// How many versions of a batch go into the next restore request. A request never ends at a sibling that S3 hides,
+/// because that must travel with the visible version that follows it.
 fn request_length(batch: &[SavedVersion]) -> usize {
     let can_end = |length: &usize| !batch[length - 1].version.is_hidden_sibling;
     (REQUEST_VERSIONS_MAX..batch.len()).find(can_end).unwrap_or(batch.len())

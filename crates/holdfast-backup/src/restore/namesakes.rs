@@ -35,9 +35,9 @@ pub struct NamesakeWarnings {
 }
 
 impl BackupRestore<'_> {
-    /// Finds users, keys and destinations in the cluster that share only their names with the backup's. `previews` are
-    /// the answers of dry runs of [`Self::start`], and `activate` has the kinds of configurations that are to be turned
-    /// on.
+    /// Finds the cluster's users, keys, webhooks and remotes that share only their names with the backup's. `previews`
+    /// are the answers of dry runs of [`Self::start`], and `activate` has the kinds of bucket configurations that the
+    /// restore is to turn on.
     pub async fn namesakes(
         &self,
         previews: &[(RestoreTarget<'_>, RestoredBucket)],
@@ -135,8 +135,8 @@ fn named_clients(definition: &Value) -> BTreeSet<String> {
     of_policy.chain(others.map(str::to_owned)).collect()
 }
 
-/// The bucket's owner, if it is a tenant without a row and still owns the bucket that was backed up. Such a tenant may
-/// have replaced all its keys, so only the bucket identifies it.
+/// The saved bucket's owner, if that tenant has no user entry and still owns the original bucket in the cluster. Such a
+/// tenant may have replaced all its access keys, so only the bucket identifies it.
 fn recognised_owner<'a>(saved: &'a SavedBucket, access: &Value, here: &BackupSettings) -> Option<&'a str> {
     let owner = saved.definition["user"].as_str()?;
     let has_row = |access: &Value| !access["identities"]["users"][owner].is_null();
@@ -172,8 +172,8 @@ fn encryption_key_warnings(
     warnings
 }
 
-/// The webhooks or the remote to which a bucket's configuration sends data. Each comes as its table in the backup's
-/// settings, a noun for messages, and its name.
+/// The webhooks or the remote to which a bucket's configuration sends data, each as a triple: its section in the
+/// backup's settings, a noun for messages, and its name.
 fn destinations(definition: &Value, kind: &str) -> BTreeSet<(&'static str, &'static str, String)> {
     let known = [NOTIFICATION, REPLICATION].into_iter().find(|known| known.name == kind);
     let document = known.zip(definition["configurations"][kind].as_str());

@@ -1,7 +1,7 @@
-//! Streams versions from the archive to a node, until each is stored or cannot be.
+//! Streams versions from the archive to a node, until each is stored or has failed for good.
 //!
-//! After a failure it first offers the versions without bodies, and the receipts say which bodies and parts are missing.
-//! A retry offers all versions of a key again, because the node ranks each above the one before.
+//! After a failure it first sends the versions without bodies, and the node answers which bodies and parts it lacks. A
+//! retry sends all versions of a key again, because the node ranks each above the one before.
 
 use std::collections::HashSet;
 use std::pin::pin;
@@ -36,7 +36,7 @@ pub(super) struct VersionSender<'a> {
 
 struct OfferedVersion<'a> {
     saved: &'a SavedVersion,
-    /// The index of the first part to send, or `None` to offer the version without its body.
+    /// The index of the first body part to send in the restore, or `None` to send only the version's metadata.
     first_part: Option<usize>,
     /// Why the version cannot be restored, if it cannot.
     failure: Option<String>,
@@ -82,8 +82,8 @@ impl VersionSender<'_> {
         Ok(reasons)
     }
 
-    /// Applies the node's receipts, and keeps only the versions that must be offered again. Returns the cause if the
-    /// node has failed to store one.
+    /// Applies the node's answer for each restored version, and keeps only the versions that must be sent again.
+    /// Returns the cause if the node has failed to store one.
     fn settle(
         &self,
         offers: &mut Vec<OfferedVersion<'_>>,
@@ -94,8 +94,7 @@ impl VersionSender<'_> {
         for (offer, receipt) in offers.iter_mut().zip(receipts) {
             let (saved, sent_from) = (offer.saved, offer.first_part.take());
             match receipt {
-                // Clears an earlier failure, because the node may have had the version although the archive cannot read
-                // it.
+                // The cluster has this version, so an earlier failure to read it from the archive no longer counts.
                 VersionReceipt::Stored | VersionReceipt::Present => offer.failure = None,
                 _ if offer.failure.is_some() => {}
                 VersionReceipt::Refused { why } => offer.failure = Some(why),

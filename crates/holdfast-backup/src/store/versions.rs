@@ -31,8 +31,8 @@ impl ArchiveBucket {
         let mut files = FirstVersions::new();
         for folder in [BACKUPS, RECEIPTS, LISTS, PACKS] {
             self.walk(folder, Listing::Versions, |entry, _| {
-                // Lets each version overwrite the previous entry: a key's versions are listed newest first, so the
-                // oldest remains.
+                // S3 lists a file's versions newest first, so after each has overwritten the map's entry, the oldest
+                // remains.
                 if let Some(name) = entry.key.strip_prefix(&self.root.key) {
                     files.insert(name.to_owned(), (entry.version_id, entry.size));
                 }

@@ -99,7 +99,7 @@ fn buckets(contents: &StoreContents) -> String {
     format!("<ListAllMyBucketsResult><Buckets>{buckets}</Buckets></ListAllMyBucketsResult>")
 }
 
-/// The sizes of the buckets, in the form of MinIO's admin API, from which the preview reads them.
+/// The sizes of the buckets, in the JSON of MinIO's admin API, from which an import's preview reads them.
 fn usage(contents: &StoreContents) -> String {
     let usage = |(name, survey): (&String, &BucketSurvey)| {
         (

@@ -55,7 +55,7 @@ pub struct PoolShare {
     pool: FairPool,
     tenant: Tenant,
     amount: usize,
-    /// The share's place in the queue of waiters, until its owner has seen the grant.
+    /// This reservation's place in the pool's queue of waiters, until its owner has seen that it was served.
     ticket: Option<u64>,
 }
 

@@ -56,7 +56,7 @@ pub use withheld_secrets::{
 /// releases wait this long after a change, so it must not grow.
 pub(crate) const LEASE: Duration = Duration::from_secs(2);
 
-/// The zone's uplink is booked for longer than the sender may wait (rule Z4).
+/// The link out of this zone has more traffic scheduled than the sender may wait for (rule Z4).
 #[derive(Debug)]
 pub struct Overbooked;
 

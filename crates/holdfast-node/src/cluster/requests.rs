@@ -21,7 +21,7 @@ pub(super) const WRITE_DEADLINE_MS: u32 = 30_000;
 /// The request id of reads and chunk writes. The core needs a real id only to recognize a retried put (rule D7).
 pub(super) const NO_REQUEST_ID: RequestId = RequestId(0);
 
-/// How far ahead the uplink may be booked for a job to begin a request, so that jobs cannot crowd out repairs.
+/// A job sends no request out of the zone while more traffic than this is scheduled, so it cannot crowd out repairs.
 const JOB_WAIT_MAX: Duration = Duration::from_secs(10);
 
 impl ClusterClient {

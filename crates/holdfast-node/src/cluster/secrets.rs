@@ -58,7 +58,8 @@ impl ClusterClient {
     /// Sets the admin token of all nodes, whatever their configurations say.
     pub async fn replace_admin_token(&self, token: &str) -> Result<(), WriteError> {
         let mut noted = self.change_setting(ADMIN_TOKEN_SETTING, |_| Some(token.into())).await?;
-        // The note is rewritten until it fits the current token: of two racing replacements, the loser may write last.
+        // Rewrites the stored fingerprint until it fits the current admin token: of two racing replacements, the loser
+        // may write last.
         loop {
             let fingerprint = token_fingerprint(noted.as_deref().unwrap_or_default());
             self.write_note(ADMIN_TOKEN, &fingerprint).await?;

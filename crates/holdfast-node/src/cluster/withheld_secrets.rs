@@ -137,7 +137,7 @@ impl ClusterClient {
         if let Some(key) = self.access_key(id).await? {
             return Ok(secret_of(&key));
         }
-        // Deleted keys are searched too, because a gateway may be retrying the write that deleted the key.
+        // Deleted access keys are searched too, because a gateway may be retrying the write that deleted the key.
         Ok(match self.read_entry(access_key_row_key(id)).await?.0.entry() {
             Some(RegistryEntry::Key(key)) => secret_of(key),
             _ => None,

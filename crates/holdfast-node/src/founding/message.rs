@@ -87,7 +87,7 @@ pub struct FoundedReply {
     pub authority_key: Vec<u8>,
     /// The secret that all members share.
     pub secret: ClusterSecret,
-    /// The receiver, and the nodes that become members together with it.
+    /// The node that receives this answer, and the nodes that become members together with it.
     pub members: Vec<Registration>,
     /// The first layout, which the founder's caller has composed. This module treats it as opaque bytes.
     pub payload: Vec<u8>,

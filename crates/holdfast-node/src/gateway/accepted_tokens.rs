@@ -10,7 +10,7 @@ pub(crate) const GATEWAY_TOKEN_SETTING: &str = "secret/gateway-token";
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AcceptedTokens {
-    /// How often the token was replaced.
+    /// How many times the gateway token has been replaced.
     pub(crate) generation: u64,
     pub(crate) current: TokenSecret,
     previous: TokenSecret,
@@ -39,7 +39,7 @@ impl AcceptedTokens {
         })
     }
 
-    /// The value of the setting after a replacement.
+    /// The new value of the gateway tokens' setting, once `new` replaces the current token.
     pub(crate) fn replaced(&self, new: TokenSecret, old_until_s: u64) -> String {
         let (new, old) = (to_hex(&new.0), to_hex(&self.current.0));
         format!("{} {new} {old} {old_until_s}", self.generation + 1)
@@ -49,7 +49,7 @@ impl AcceptedTokens {
         self.generation.checked_sub(1).filter(|_| now_s < self.previous_until_s)
     }
 
-    /// The generation of a token, if it is accepted.
+    /// The generation of a gateway token (how many replacements preceded it), or `None` if it is not accepted.
     pub(crate) fn generation_of(&self, token: &TokenSecret, now_s: u64) -> Option<u64> {
         if self.current.matches(token) {
             return Some(self.generation);
@@ -57,7 +57,7 @@ impl AcceptedTokens {
         self.previous_generation(now_s).filter(|_| self.previous.matches(token))
     }
 
-    /// Whether a gateway with these terms is still served. The error is for the logs of both sides.
+    /// Checks that a gateway's token is still accepted and its certificate unexpired. Both sides log the error.
     pub(crate) fn check(&self, terms: GatewayTerms, now_s: u64) -> Result<(), &'static str> {
         if terms.generation != self.generation && Some(terms.generation) != self.previous_generation(now_s) {
             return Err("the token that admitted this gateway was replaced; give the gateway the new token");

@@ -167,7 +167,7 @@ fn not_secured(error: HandshakeError) -> GatewayAdmissionError {
 enum Refusal {
     /// Another node may admit the gateway.
     ThisNode(String),
-    /// Every node would refuse.
+    /// Every node would refuse to admit the gateway.
     AllNodes(String),
 }
 
@@ -304,7 +304,7 @@ impl AdmittingNode {
     }
 }
 
-/// Takes the node's snapshot for one admission. Yields `None` if the node is stopping, or cannot read the token.
+/// Reads what a node needs to admit one gateway. Yields `None` if the node is stopping, or cannot read the token.
 type ReadNode = Box<dyn Fn() -> BoxFuture<'static, Option<AdmittingNode>> + Send + Sync>;
 
 /// The node's side: admits gateways that know the token.

@@ -53,9 +53,9 @@ pub(super) struct ClusterLink {
     waiting: Mutex<HashMap<u64, oneshot::Sender<ClientAnswer>>>,
     next_token: AtomicU64,
     started: Instant,
-    /// Signalled when the time has changed at which the state machine wants to be woken.
+    /// Signalled when the gateway's state machine has changed the time at which it wants to be woken.
     timer_changed: Notify,
-    /// Signalled when a node wants this link replaced.
+    /// Signalled when a node asks this gateway to renew its certificate, and so to reconnect.
     pub(super) renewal_wanted: Notify,
     /// The node that answered the last question about a secret.
     last_answered: AtomicU64,
@@ -138,7 +138,7 @@ impl ClusterLink {
         Some(ClusterSize { members, partitions })
     }
 
-    /// Gives the state machine one input and carries out its effects.
+    /// Gives the gateway's state machine one input and carries out the effects that it returns.
     fn feed(&self, input: GatewayInput) {
         let mut effects = Vec::new();
         let (before, after) = {
@@ -194,7 +194,7 @@ impl ClusterLink {
         self.has_activity.store(true, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
-        // The state machine's requests are counted too, because those of departed clients still run.
+        // The limit also counts the state machine's requests, because those of disconnected clients still run.
         if self.machine.lock().requests() >= REQUESTS_MAX {
             return None;
         }

@@ -165,7 +165,7 @@ impl RequestHandler for Inner {
         self.lease.cache.entry(row_key, Instant::now())
     }
 
-    /// Every valid key id is worth a read, because a gateway starts without keys, also those with chosen ids.
+    /// Any valid access key id is read from a majority, because a gateway starts without any cached keys.
     fn is_worth_reading(&self, id: &str) -> bool {
         is_valid_key_id(id)
     }

@@ -34,7 +34,7 @@ enum Coverage {
     Covered,
     /// The registry's lease may have missed a change of the row, so the row needs a lease of its own.
     Uncovered,
-    /// The row has changed, and must not be used.
+    /// The registry row has changed since it was cached, so the cached copy must not be used.
     Outdated,
 }
 
@@ -54,11 +54,12 @@ struct Kept {
     bytes: usize,
     /// The buckets among the rows, except outdated ones.
     buckets: Arc<Registry>,
-    /// The start of the lease, and the digest that came with it.
+    /// When the gateway's lease began, and the digest of the node's registry that came with it.
     lease: Option<(Instant, RegistryDigest)>,
     /// When a row was last reported as changed. A read that began earlier may have missed that change.
     invalidated_at: Option<Instant>,
-    /// Rises whenever a covered row may have changed. Evictions do not count, as changes are still reported.
+    /// A counter that rises whenever a leased row may have changed. Evictions do not count, as changes are still
+    /// reported.
     version: u64,
 }
 
@@ -158,7 +159,7 @@ impl RegistryCache {
         self.0.write().invalidate(row_key, now);
     }
 
-    /// Accepts a lease that a node has granted in reply to [`Self::digest`].
+    /// Accepts a node's lease, and invalidates the cached rows that have changed since [`Self::digest`].
     pub(super) fn renew(&self, start: Instant, grant: &LeaseGrant, now: Instant) {
         let kept = &mut *self.0.write();
         if let Some(changed) = &grant.changed {

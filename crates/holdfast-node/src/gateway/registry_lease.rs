@@ -38,8 +38,8 @@ impl RegistryLease {
         }
     }
 
-    /// Returns whether this gateway has a new lease. Only one renewal may run at a time, because each
-    /// grant continues the one before.
+    /// Asks a node for a new lease, and returns whether it got one. Only one renewal may run at a time, because each
+    /// reply lists the changes since the one before.
     pub(super) async fn renew(&self, nodes: &NodeConnections) -> bool {
         let Some(node) = self.node_to_ask(nodes) else {
             return false;

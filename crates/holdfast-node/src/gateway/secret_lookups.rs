@@ -55,7 +55,8 @@ impl SecretLookups {
         question: SecretQuestion,
     ) -> Result<SecretAnswer, ReadFault> {
         if matches!(question, SecretQuestion::Forward(_)) {
-            // Forwarded requests skip the queues, where users would delay operators. The front end limits them itself.
+            // Forwarded requests skip the queues of secret lookups, where users would delay operators. The front end
+            // limits them itself.
             return Box::pin(link.ask_about_secret("", "", question)).await;
         }
         let SecretQuestion::DayKey(day) = question else {
@@ -98,7 +99,7 @@ impl SecretLookups {
         })
     }
 
-    /// The cache cell of a day key, or `None` if the day is not recent, so that no node would give out the key.
+    /// The cache cell of a SigV4 day key, or `None` if the day is not recent, because no node would give that key out.
     fn cell(&self, name: (String, u32)) -> Option<DayKeyCell> {
         if let Some(cell) = self.day_keys.read().get(&name) {
             return Some(cell.clone());

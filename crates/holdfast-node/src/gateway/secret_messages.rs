@@ -12,7 +12,7 @@ const FIRST_BYTE: u8 = 0xf0;
 const NAME_BYTES_MAX: usize = 1024;
 /// The longest text whose signature a node checks or makes for a gateway. The fields of a browser form are shorter.
 const SIGNED_BYTES_MAX: usize = 2 << 20;
-/// Limits the parameters of a read from a source, and its headers.
+/// The most query parameters, and the most headers, in a read of an import's source that a node signs for a gateway.
 const PAIRS_MAX: u32 = 64;
 /// A whole message, by which a node tells a gateway to renew its certificate now.
 pub(crate) const RENEW_NOW: &[u8] = &[0xf1];

@@ -28,7 +28,7 @@ pub(super) struct SealHeader {
     pub(super) challenges: Challenges,
 }
 
-/// The numbers by which two processes prove to each other that they are running.
+/// The challenge and response in a gossip datagram, which prove that it is no replay from an earlier process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Challenges {
     /// The sender's challenge, which the receiver must echo.

@@ -1,9 +1,8 @@
-//! Decides which sealed datagrams are fresh, so that a recorded one is never accepted again.
+//! Protects gossip against replays: decides which encrypted datagrams are fresh.
 //!
-//! A node listens to one process of each member, and accepts each of its counters once. Another
-//! process must first echo the node's challenge, which changes with every accepted datagram. An
-//! empty datagram tells it the challenge. This takes one round trip after a start, and needs no disk
-//! and no clock.
+//! A node listens to one process of each member, and accepts each of its datagram counters once. Another process must
+//! first echo the node's challenge, which changes with every accepted datagram. An empty datagram tells it the
+//! challenge. This takes one round trip after a start, and needs no disk and no clock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};

@@ -21,7 +21,7 @@ const DER_BYTES_MAX: usize = 4096;
 pub(crate) const COPY_KEYS: &str =
     "copy identity/keys from the data directory of a working node into this node's, and start this node again";
 
-/// What a rotation replaces.
+/// Which key of the cluster a key rotation replaces: the cluster secret or the certificate authority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SharedKey {
     Secret,
@@ -98,7 +98,7 @@ impl ClusterKeys {
     }
 }
 
-/// The shared keys of a member, and how far their replacement has come.
+/// A member's copy of the cluster secret and the certificate authority, and the phase of their rotation.
 pub type Keyring = Rotation<ClusterKeys>;
 
 impl Keyring {
@@ -155,7 +155,7 @@ impl Keyring {
         fields.end().map(|()| keyring)
     }
 
-    /// The phase of this key, which is settled while the other one is being replaced.
+    /// The rotation phase of the cluster secret or of the authority. One is `Settled` while the other is replaced.
     #[must_use]
     pub fn phase_of(&self, key: SharedKey) -> RotationPhase {
         let changes = match key {
@@ -165,7 +165,7 @@ impl Keyring {
         if changes { self.phase() } else { RotationPhase::Settled }
     }
 
-    /// When the last finished replacement of this key began, in Unix milliseconds.
+    /// When the last finished rotation of the cluster secret or the authority began, in Unix milliseconds.
     #[must_use]
     pub fn replaced_ms(&self, key: SharedKey) -> Option<u64> {
         Some(self.outgoing.replaced_ms[key as usize]).filter(|ms| *ms != 0)

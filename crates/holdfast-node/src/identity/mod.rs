@@ -171,7 +171,7 @@ pub enum StoreHistory {
     Never,
     /// The node has a store.
     Present,
-    /// The node had a store, which a release before 0.4.0 has moved away as an old copy.
+    /// The node had a store, which a release before 0.4.0 has moved away because it was outdated.
     MovedAway,
 }
 

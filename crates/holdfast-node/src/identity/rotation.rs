@@ -6,16 +6,16 @@
 //!
 //! **Invariant:** members are at most one step apart, so each accepts what every other one uses.
 
-/// How far a rotation has come.
+/// The phase of a rotation of the cluster secret or the certificate authority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RotationPhase {
-    /// Only the newest keys count.
+    /// No key rotation is running, and only the newest keys are accepted.
     Settled,
-    /// The new keys are accepted, and the old ones used.
+    /// A key rotation has begun: members accept the new keys too, but still use the old ones.
     Distributing,
-    /// The new keys are used, and the old ones accepted.
+    /// Members use the new keys of the rotation, and still accept the old ones.
     Switching,
-    /// All members use the new keys, so gateways can move to them.
+    /// All members use the new keys of the rotation, so gateways can switch to them.
     Draining,
 }
 
@@ -25,7 +25,7 @@ pub struct Rotation<K> {
     /// The number of rotation phases that have passed since the founding.
     pub(super) step: u32,
     pub(super) newest: K,
-    /// The keys that are being replaced. They equal `newest` while no rotation runs.
+    /// The keys that the running key rotation replaces. They equal `newest` while none runs.
     pub(super) outgoing: K,
 }
 
@@ -38,7 +38,7 @@ impl<K: Clone + PartialEq> Rotation<K> {
         }
     }
 
-    /// Whether no rotation has ever begun.
+    /// Whether the cluster still has the keys of its founding, because no key rotation has ever begun.
     pub(crate) const fn is_as_founded(&self) -> bool {
         self.step == 0
     }
@@ -52,7 +52,7 @@ impl<K: Clone + PartialEq> Rotation<K> {
         }
     }
 
-    /// The keys that this member accepts. It uses the first, and both may be the same.
+    /// The two generations of cluster keys that this member accepts. It uses the first, and both may be the same.
     pub const fn accepted(&self) -> [&K; 2] {
         match self.phase() {
             RotationPhase::Distributing => [&self.outgoing, &self.newest],
@@ -65,7 +65,7 @@ impl<K: Clone + PartialEq> Rotation<K> {
         self.accepted()[0]
     }
 
-    /// The first step of a rotation towards new keys. All members must have agreed to the present, settled state.
+    /// The state that begins a key rotation. All members must have agreed to the present state, in which none runs.
     pub(crate) fn begin(&self, newest: K) -> Self {
         assert_eq!(self.phase(), RotationPhase::Settled);
         Self {
@@ -75,7 +75,7 @@ impl<K: Clone + PartialEq> Rotation<K> {
         }
     }
 
-    /// The rotation's next step, to offer once all members have agreed to the present one, or `None` if it is over.
+    /// The key rotation's next state, to send once all members have agreed to the present one. `None` if it is over.
     pub(crate) fn next(&self) -> Option<Self> {
         let outgoing = match self.phase() {
             RotationPhase::Settled => return None,
@@ -103,11 +103,11 @@ impl<K: Clone + PartialEq> Rotation<K> {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OfferVerdict {
-    /// The member stores the offered keys durably, puts them into effect, and then agrees.
+    /// The member stores the received state of the key rotation durably, puts it into effect, and then agrees.
     Adopt,
-    /// The member has taken the offered step before, and agrees.
+    /// The member has already reached the received state of the key rotation, and agrees.
     Agree,
-    /// The member takes part in another rotation.
+    /// The member refuses the received keys, because it takes part in another key rotation.
     Conflict,
 }
 

@@ -24,14 +24,14 @@ pub(crate) enum LeaseMessage {
     Reply(u64, LeaseReply),
 }
 
-/// A request about the registry's lease. A member refuses one whose stamp is not that of its own layout (rule L4).
+/// A request about the registry's lease. A member refuses one that names another layout than its own (rule L4).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LeaseRequest {
     /// A member asks another for the digest of its registry, as one of a majority.
     Vouch(LayoutStamp),
     /// A member asks another for the remaining time of its lease.
     Share(LayoutStamp),
-    /// A gateway asks a node for the remaining time of its lease, and for the changes since its last grant.
+    /// A gateway asks a node for the remaining time of its lease, and for the rows changed since this registry digest.
     ShareWithGateway(Option<RegistryDigest>),
     /// A member asks another to confirm that it has this write of a row, and its gateways nothing older.
     Confirm(LayoutStamp, String, Tick),
@@ -56,7 +56,7 @@ pub(crate) struct LeaseGrant {
     pub(crate) age: Duration,
     /// The digest of the node's registry.
     pub(crate) digest: RegistryDigest,
-    /// The rows that have changed since the digest that a gateway named, or `None` if any row may have changed.
+    /// The registry rows that have changed since the gateway's last lease, or `None` if any row may have changed.
     pub(crate) changed: Option<Vec<String>>,
 }
 

@@ -413,7 +413,7 @@ fn cause(error: &HandshakeError) -> Refused {
     Refused(cause, error.to_string())
 }
 
-/// Whether a certificate that the authority signed names the gateway and the terms of this greeting.
+/// Whether a verified certificate confirms the gateway id, token generation and expiry in this greeting.
 fn names_gateway(certificate: &CertificateDer<'_>, hello: &Hello) -> bool {
     let terms = hello.gateway_terms().name(hello.cluster);
     names(certificate, gateway_name(hello.node, hello.cluster)) && terms.is_none_or(|terms| names(certificate, terms))

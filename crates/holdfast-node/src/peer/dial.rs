@@ -66,7 +66,8 @@ pub async fn keep_dialling(shared: Arc<Shared>, peer: Arc<Peer>) {
         if needs_turn && shared.dial_turns.available_permits() == 0 {
             peer.outbox.counters.dial_waits.fetch_add(1, Ordering::Relaxed);
         }
-        // `redial` skips the wait for a turn, because the peer has just connected to us or was found at a new address.
+        // `redial` skips the wait for a dial permit, as the peer has just connected to us or was found at a new
+        // address.
         let turn = tokio::select! {
             biased;
             () = std::future::ready(()), if !needs_turn => None,
@@ -245,7 +246,7 @@ async fn dial_unix(shared: &Shared, peer: &Peer, session: Session) -> Option<Uni
     if !shared.config.is_worker {
         return None;
     }
-    // The greeting names the bulk lane to join the present session, since the small lane would begin a new one.
+    // Greets as a connection for large messages, which joins the present session instead of beginning a new one.
     let ours = shared.hello(session.id, Lane::Bulk);
     unix_or_fallback(peer, UnixSender::dial(session.process, &ours)).await
 }
@@ -383,7 +384,7 @@ async fn send_small_until(
     let mut batch: Vec<OutgoingMessage> = Vec::new();
     let gauge = outbox.new_gauge();
     writer.measure_with(&gauge);
-    // Tickets, which only members' messages have, are tracked only over TLS: a Unix socket crosses no link.
+    // Tracks the delivery of members' transfers only over TLS, because a Unix socket crosses no network link.
     let is_followed = unix.is_none();
     tokio::pin!(stop);
     loop {

@@ -182,7 +182,7 @@ const HELLO_BYTES: usize = 8 + 2 + 1 + 2 + 2 + 16 + 8 + 8 + 8 + 16 + 16;
 const HELLO_BYTES_MAX: usize = 1024;
 
 impl Hello {
-    /// The terms of a gateway's certificate. A gateway has no disk, so its greeting carries them in `actor` and `boot`.
+    /// A gateway's token generation and certificate expiry. It has no disk, so they travel in `actor` and `boot`.
     #[must_use]
     pub const fn gateway_terms(&self) -> GatewayTerms {
         GatewayTerms {

@@ -171,7 +171,7 @@ fn step<Data>(status: UnbufferedStatus<'_, '_, Data>, outgoing: &mut Vec<u8>) ->
     (status.discard, step)
 }
 
-/// Appends what `encode` writes, with as much room as it asks for.
+/// Appends the TLS handshake bytes that `encode` writes, after growing `outgoing` by the size that it asks for.
 fn encode(
     mut encode: impl FnMut(&mut [u8]) -> Result<usize, EncodeError>,
     outgoing: &mut Vec<u8>,
@@ -240,7 +240,7 @@ async fn shake(mut stream: TcpStream, mut tls: impl Handshaking) -> Result<TlsCo
 /// Sends the alert that rustls may have after an error. It does not matter whether the alert
 /// arrives.
 async fn send_alert(stream: &mut TcpStream, mut tls: impl Handshaking, mut outgoing: Vec<u8>) {
-    // The next step after an error encodes the alert, if there is one.
+    // After an error, rustls' next handshake step encodes the TLS alert, if there is one.
     if let (_, Ok(Step::Continue)) = tls.step(&mut [], &mut outgoing)
         && !outgoing.is_empty()
         && stream.write_all(&outgoing).await.is_ok()

@@ -150,10 +150,9 @@ pub struct PeerLimits {
 
 impl Default for PeerLimits {
     fn default() -> Self {
-        // 16 MiB are some ten thousand small messages, or 64 of the largest: more than a second of
-        // work. Large messages are chunks of 4 MiB. The limit binds only replies,
-        // because the writes of pieces are limited by their operations. Four connections keep a link of 10 Gbit/s busy while one of
-        // them waits for the receiver.
+        // 16 MiB are some ten thousand small messages, or 64 of the largest: more than a second of work. The limit for
+        // large messages (chunks of 4 MiB) binds only replies, because each write limits its own pieces. Four
+        // connections keep a link of 10 Gbit/s busy while one of them waits for the receiver.
         Self {
             small_queue_bytes_max: 16 << 20,
             bulk_queue_bytes_max: 64 << 20,
@@ -222,11 +221,11 @@ pub struct PeerStatus {
 struct Peer {
     id: NodeId,
     address: Mutex<String>,
-    /// Where a search has met the member. Only the next dial goes there, because the member's
-    /// own address may be a name that outlives this IP address.
+    /// The address at which a search of the seeds has found the member. Only the next dial goes there, because the
+    /// member's own address may be a name that outlives this IP address.
     found_at: Mutex<Option<SocketAddr>>,
     outbox: PeerOutbox,
-    /// When the member last acknowledged bytes of a send backlog. A ping may be waiting behind that backlog.
+    /// When the member last acknowledged bytes that were waiting in the send queue, where they may delay a ping.
     backlog_moved: Mutex<Option<Instant>>,
     is_one_way: AtomicBool,
     /// The newest format level that the member has named in a greeting. 0: it has not greeted yet.
@@ -242,7 +241,7 @@ struct Shared {
     process: u128,
     receiver: Arc<dyn PeerReceiver>,
     keys: Box<dyn KeyHolder>,
-    /// Signals the sessions dialled so far to move to new connections. Each holds a receiver until it has moved.
+    /// Tells the existing outgoing sessions to reconnect. Each holds a receiver of this channel until it has done so.
     reconnect: Mutex<watch::Sender<()>>,
     peers: RwLock<BTreeMap<NodeId, (Arc<Peer>, AbortHandle)>>,
     dial_turns: Semaphore,
@@ -400,7 +399,7 @@ impl PeerConnections {
             log_limiter: LogLimiter::default(),
             buffer_files: Arc::default(),
         });
-        // Members are set before we accept, or one that is already waiting to connect would be refused as unknown.
+        // Sets the members before accepting connections, or one that is already waiting would be refused as unknown.
         shared.set_members(members);
         let mut accepting = vec![tokio::spawn(accept::accept(shared.clone(), listener)).abort_handle()];
         match shared.config.is_worker.then(|| unix_socket::listen(shared.process)) {
@@ -461,7 +460,7 @@ impl PeerConnections {
         for peer in peers {
             if peer.outbox.is_up() && too_old.contains(&peer.level.load(Ordering::Relaxed)) {
                 self.shared.accepted.disconnect(peer.id);
-                // Dialled sessions cannot be told apart, so all of them move to new connections. That loses no message.
+                // Outgoing sessions cannot be signalled singly, so all of them reconnect. That loses no message.
                 std::mem::take(&mut *self.shared.reconnect.lock()).send_replace(());
             }
         }

@@ -249,7 +249,7 @@ impl PeerOutbox {
         SendOutcome::Queued
     }
 
-    /// Drops the large pieces of an operation that still wait, and returns their number.
+    /// Drops an operation's pieces that are still in the queues of large messages, and returns their number.
     pub fn withdraw(&self, op: OpId) -> usize {
         let mut withdrawn = 0;
         for queue in &mut self.queues.lock().bulk {
@@ -275,7 +275,7 @@ impl PeerOutbox {
         }
     }
 
-    /// The transfers that have not arrived, and whether the peer has acknowledged any byte since the last call.
+    /// The transfers still on their way to the peer, and whether it has acknowledged any byte since the last call.
     pub fn sample(&self) -> (Vec<Ticket>, bool) {
         let mut queues = self.queues.lock();
         let mut tickets = Vec::from_iter(queues.all().filter_map(|message| message.ticket));

@@ -16,12 +16,12 @@ use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
 use parking_lot::Mutex;
 
-/// How often a link is sampled: twice for each report. A frozen member's kernel accepts bytes at first, and the second
-/// sample lets the first report show that it has stopped.
+/// How often the transfers to a peer are sampled: twice for each progress report to the core. A frozen member's kernel
+/// accepts bytes at first, and the second sample lets the first report show that it has stopped.
 pub(super) const SAMPLE_EVERY: Duration = Duration::from_micros(REPORT_EVERY_US / 2);
 
-/// How much younger a spare copy's upload counts in the send queue, in milliseconds. It is long enough to cover the
-/// parts that a client begins together.
+/// The handicap in the send queue of a copy that the write's quorum does not need, in milliseconds. It is long enough
+/// to cover the parts that a client begins together.
 const SPARE_COPY_DELAY_MS: u64 = 2_500;
 
 /// What the connections must know of a message that carries bytes of objects.
@@ -60,14 +60,14 @@ impl Ticket {
         self.class == DiskClass::Client
     }
 
-    /// The same ticket for a copy that the write's quorum can do without. It queues as if its upload had begun later.
+    /// Lowers the priority of a copy that the write's quorum does not need: it queues as if its upload had begun later.
     #[must_use]
     pub fn of_spare_copy(self) -> Self {
         let body_ms = self.body_ms.map(|ms| ms.saturating_add(SPARE_COPY_DELAY_MS));
         Self { body_ms, ..self }
     }
 
-    /// The same ticket of background work, whose message must not leave before this moment (rule Z4).
+    /// Holds this background transfer back until `queued`, to keep to the limit of the zone's uplink (rule Z4).
     #[must_use]
     pub const fn held_until(self, queued: Instant) -> Self {
         Self {

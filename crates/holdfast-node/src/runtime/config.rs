@@ -44,7 +44,7 @@ pub struct RuntimeConfig {
 pub enum LostDiskPolicy {
     /// Refill the store from the other nodes. This node answers no reads until it holds everything again.
     Fill,
-    /// Give up what the other nodes do not have. This node answers reads at once.
+    /// Accept the loss of whatever only the lost store held. This node answers reads at once.
     GiveUp,
 }
 
@@ -113,6 +113,6 @@ impl Default for RepairIntervals {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JoinSecretFile {
     pub path: PathBuf,
-    /// Whether the secret admits new nodes. If not, it only serves a founding member that missed the founder's answer.
+    /// Whether the secret admits new nodes. If not, it only lets a founding member fetch the founder's answer again.
     pub admits_new_nodes: bool,
 }

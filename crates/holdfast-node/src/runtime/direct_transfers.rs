@@ -34,7 +34,7 @@ impl RunningNode {
         let data = placement.pieces().filter(|(piece, _)| !piece.is_parity());
         let homes: Vec<NodeId> = data.filter_map(|(_, home)| home).collect();
         if homes.is_empty() {
-            // Falls back to all homes, because every data slot can be empty if the code has as many parity fragments.
+            // Falls back to all homes, because with as many parity as data fragments, no data fragment may have a home.
             return placement.homes().collect();
         }
         homes

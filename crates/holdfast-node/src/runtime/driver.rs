@@ -34,8 +34,8 @@ use crate::runtime::members::address_book::is_moves_message;
 /// How long after messages to a member were dropped this node compares its data with it.
 const COMPARE_AFTER_DROPS: Duration = Duration::from_secs(10);
 
-/// The most cached loads that one thread runs in a row. A listing of millions of deletions asks for one after the
-/// other, and must not keep a thread from its connections.
+/// The most consecutive loads of cached rows that one thread runs for the core. A listing of millions of deletions asks
+/// for one after the other, and must not keep a thread from its connections.
 const LOADS_IN_A_ROW_MAX: usize = 32;
 
 /// Gives an answer to its client, if the client is still waiting.
@@ -46,14 +46,14 @@ fn hand_over<T>(clients: &Mutex<HashMap<u64, oneshot::Sender<T>>>, token: Client
     }
 }
 
-/// What the runtime needs to know of a step once it has released the lock.
+/// What the runtime needs to know after the core has handled one input and its lock is released.
 struct FinishedStep {
     last_write: WriteSeq,
     has_written: bool,
     /// Whether the input was only gossip, which continues on an idle node and so does not count as activity.
     is_gossip: bool,
     entries_unreadable: u64,
-    /// The step's loaded rows, kept here so that they are freed after the lock is released.
+    /// The rows that were preloaded for this input, kept here so that they are freed outside the core's lock.
     _rows: LoadedRows,
 }
 
@@ -86,7 +86,8 @@ impl Core {
             match effect {
                 Effect::Load(token, _) => store.begin_load(*token),
                 Effect::RegistryChanged(_) => {
-                    // The change is written out first: requests use it at once, so a kill must not lose it.
+                    // Writes the registry's change to the journal before requests can use it, so that a kill cannot
+                    // lose it.
                     inner.engine.write_out(store.last_write());
                     if !inner.engine.has_failed() {
                         let mut registry = inner.registry.write();
@@ -249,15 +250,15 @@ impl Inner {
             Effect::Found(token, found) => hand_over(&self.lookups, token, found),
             Effect::LayoutAnswer(token, answer) => hand_over(&self.changes, token, answer),
             Effect::Salvaged(token, outcome) => hand_over(&self.salvages, token, outcome),
-            // Loads are run by `feed`. One that arrives here belongs to a stopping node, which needs no rows.
+            // `feed` runs the loads of rows. One that arrives here belongs to a stopping node, which needs no rows.
             Effect::Load(..) => {}
-            // `feed` has already published the new layout, and `members::changes::follow` does the rest.
+            // `feed` has already published the new layout, and `members::changes::follow` updates the member list.
             Effect::LayoutChanged(_) => {
                 if let Some(peers) = self.peers.get() {
                     peers.disconnect_older_members();
                 }
             }
-            // `feed` has published the new registry.
+            // `feed` has already published the new registry, so this only wakes those who wait for a change.
             Effect::RegistryChanged(_) => {
                 self.registry_changes.send_replace(());
             }
@@ -309,11 +310,10 @@ impl Inner {
         }
     }
 
-    /// Compares data with the members that have missed messages.
+    /// Starts a comparison (anti-entropy) with the members to which messages were dropped.
     ///
-    /// This must not happen before their queues have had time to drain. `PeerUp` starts the
-    /// comparison, but it also says that the member was heard, and a member that does not read its
-    /// messages is *silent* (rule Q2).
+    /// This must wait until their queues have had time to drain. The input `PeerUp` starts the comparison, but also
+    /// marks the member as responsive, which one that does not read its messages is not (rule Q2).
     pub(super) fn compare_after_drops(&self) {
         let members_behind = std::mem::take(&mut *self.members_behind.lock());
         for member in members_behind {

@@ -127,12 +127,12 @@ struct Inner {
     lookups: Mutex<HashMap<u64, oneshot::Sender<LookupResult>>>,
     /// Operators that wait for a change of the layout.
     changes: Mutex<HashMap<u64, layouts::ChangeWaiter>>,
-    /// Operators that wait for the outcome of an offer from an old disk.
+    /// Operators that wait for the outcome of salvaging a record or a chunk from an old disk.
     salvages: Mutex<HashMap<u64, salvage::SalvageWaiter>>,
     next_token: AtomicU64,
     layout: watch::Sender<Arc<Layout>>,
     registry: RwLock<Arc<Registry>>,
-    /// Counts the changes of `registry`, under its lock.
+    /// A counter that rises with each change of `registry`, under the write lock of `registry`.
     registry_version: AtomicU64,
     registry_changes: watch::Sender<()>,
     leases: leases::NodeLeases,
@@ -140,7 +140,7 @@ struct Inner {
     entries_unreadable: AtomicU64,
     cluster: ClusterSpec,
     data: PathBuf,
-    /// The member list of the identity directory. It is updated a moment after `layout`.
+    /// The member list that is stored in `<data>/identity/`. It is updated a moment after `layout`.
     member_list: Mutex<MemberList>,
     departure: watch::Sender<Departure>,
     address_book: Arc<AddressBook>,

@@ -1,4 +1,5 @@
-//! Lets an operator give up a stuck refill, and reads the old records that the core then asks for (rule T7).
+//! Lets an operator give up a stuck refill of a store from its peers, and reads the records that the core then wants
+//! from the rows that were set aside (rule T7).
 
 use std::path::Path;
 
@@ -10,7 +11,7 @@ use tracing::{error, warn};
 
 use super::{Inner, RunningNode};
 
-/// The old copy of the store that stays open between two pages of old records, with its index.
+/// The set-aside rows that stay open between two pages of their records, and their index among such copies.
 pub(super) type OpenOldCopy = Option<(usize, OldStore)>;
 
 impl RunningNode {

@@ -158,7 +158,8 @@ impl RunningNode {
             }
             lookups.insert(token, sender);
         }
-        // The entry in `lookups` needs no guard: a lookup always ends and removes it, even if the client has gone.
+        // The entry in `lookups` needs no guard: a Chord lookup always ends and removes it, even if the client has
+        // gone.
         self.inner.feed(Input::Find(ClientToken(token), to));
         answer.await.ok()
     }

@@ -1,4 +1,4 @@
-//! Identifies the member that an old disk belonged to, and hands the core the offers from that disk (rule R6).
+//! Identifies the member that an old disk belonged to, and hands the core the data salvaged from that disk (rule R6).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub struct FormerMember {
     /// Whether the certificate confirms the ids. If it does not, a flipped bit may have changed them.
     pub is_certified: bool,
     node: NodeId,
-    /// The newest layout that the member has heard of, and the one in which it began.
+    /// The newest layout that the old disk's member had heard of, and the one in which it began.
     layouts: Vec<Arc<Layout>>,
 }
 
@@ -44,8 +44,8 @@ impl FormerMember {
         })
     }
 
-    /// The last known layout with this member, preferably the one in its rows. A removed member that was started again
-    /// has heard of later ones.
+    /// The last known layout that includes the old disk's member, preferably the one in its rows. A removed member that
+    /// was started again has heard of later layouts without it.
     #[must_use]
     pub fn last_layout(&self, in_rows: Option<Arc<Layout>>) -> Option<Arc<Layout>> {
         let mut known = in_rows.into_iter().chain(self.layouts.iter().cloned());
@@ -56,8 +56,8 @@ impl FormerMember {
 pub(super) type SalvageWaiter = oneshot::Sender<SalvageOutcome>;
 
 impl RunningNode {
-    /// Passes an offer to the core, and waits for its outcome. The core carries the offer out even if the caller stops
-    /// waiting. A node that is stopping answers `Undecided`.
+    /// Hands the core a record or chunk from an old disk, and waits for the outcome. The core continues even if the
+    /// caller stops waiting. A node that is stopping answers `Undecided`.
     pub async fn salvage(&self, offer: SalvageOffer) -> SalvageOutcome {
         let (sender, outcome) = oneshot::channel();
         let token = self.inner.next_token.fetch_add(1, Ordering::Relaxed);

@@ -24,13 +24,13 @@ const NEVER: u64 = u64::MAX;
 pub(super) struct WakeupTimer {
     /// When the core wants to be woken.
     core_us: AtomicU64,
-    /// When the runtime has work of its own.
+    /// When the runtime wants to be woken for work outside the core.
     runtime_us: AtomicU64,
     /// When the timer task will wake by itself. A wake-up time later than this need not be signalled.
     sleeping_us: AtomicU64,
     /// Whether the node was active since the timer task last checked.
     has_activity: AtomicBool,
-    /// The core waits for more than gossip.
+    /// Whether the core's next wake-up is for more than gossip, so that the node is not idle.
     is_busy: AtomicBool,
     changed: Arc<Notify>,
 }

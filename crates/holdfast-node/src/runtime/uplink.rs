@@ -20,7 +20,7 @@ use crate::peer::Ticket;
 /// before it has crossed (rule Z1), and each retry would book the link again.
 const HELD_MAX: Duration = Duration::from_micros(TRANSIT_US_MAX / 2);
 
-/// The bytes that have been booked and may not have left yet. They are kept as bytes, so that a new limit applies to them.
+/// The bytes that are scheduled to leave this zone and may not have left yet. As bytes, they follow a new rate limit.
 #[derive(Debug)]
 pub(super) struct UplinkBacklog {
     bytes: f64,
@@ -63,8 +63,9 @@ fn share_bytes_per_s(layout: &Layout, node: NodeId) -> Option<f64> {
     Some(limit as f64 / senders.count().max(1) as f64)
 }
 
-/// Whether a write's quorum can do without this copy. One copy in another zone usually completes it, and the other
-/// zones take turns to get that one, so that the client need not wait for the remainder (rule Z1).
+/// Whether a write's quorum can do without the copy of a chunk that goes to `to`. One copy in another zone usually
+/// completes the quorum, so the other zones take turns to get that one, and the client need not wait for more (rule
+/// Z1).
 fn is_spare_copy(layout: &Layout, [from, to]: [NodeId; 2], chunk: ChunkId) -> bool {
     let [own, other] = [from, to].map(|node| layout.member(node).map(|member| member.zone.as_str()));
     let zones = layout.serving().map(|member| Some(member.zone.as_str()));
@@ -74,7 +75,7 @@ fn is_spare_copy(layout: &Layout, [from, to]: [NodeId; 2], chunk: ChunkId) -> bo
 }
 
 impl Inner {
-    /// Books bytes on the zone's uplink, and returns when they may leave. `None`: at once.
+    /// Schedules bytes under the rate limit of the zone's uplink, and returns when they may leave. `None`: at once.
     pub(super) fn book_uplink(&self, bytes: usize, wait_max: Duration) -> Result<Option<Instant>, Overbooked> {
         let Some(share) = share_bytes_per_s(&self.layout(), self.identity.node) else {
             return Ok(None);
@@ -84,7 +85,7 @@ impl Inner {
         Ok((!wait.is_zero()).then(|| now + wait))
     }
 
-    /// The ticket of a message with bytes of objects. Background work for another zone gets one that may hold it back.
+    /// The queueing data of a message with bytes of objects. They may delay background work that goes to another zone.
     pub(super) fn ticket_for(
         &self,
         to: NodeId,

@@ -5,18 +5,18 @@
 
 use holdfast_core::types::ids::ClusterId;
 
-/// The terms of a gateway's certificate. The default stands for a certificate that release 0.1.0 has signed,
-/// which the first token admitted and which never expires.
+/// The token generation and the expiry that a gateway's certificate states. The default stands for a certificate that
+/// release 0.1.0 has signed, which the first token admitted and which never expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct GatewayTerms {
-    /// How often the gateway token had been replaced before this token was made.
+    /// How many times the gateway token had been replaced before the one that admitted this gateway was made.
     pub generation: u64,
     /// When the certificate expires, in Unix seconds, or 0 if it never does.
     pub until_s: u64,
 }
 
 impl GatewayTerms {
-    /// The name that proves these terms. The default needs no proof.
+    /// The DNS name by which a certificate states its token generation and expiry, or `None` for the default.
     #[must_use]
     pub fn name(self, cluster: ClusterId) -> Option<String> {
         let Self { generation, until_s } = self;

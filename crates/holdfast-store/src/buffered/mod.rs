@@ -48,7 +48,7 @@ pub struct BufferedStore {
     meta: LoadedRows,
     /// For each running load of rows: the last batch that the engine had when the load began.
     loads: BTreeMap<LoadToken, WriteSeq>,
-    /// The rows that were preloaded for the core's current step.
+    /// The rows that were preloaded for the input that the core is handling.
     loaded: LoadedRows,
     /// The last batch that the rows in `loaded` are known to include.
     loaded_with: WriteSeq,
@@ -88,8 +88,8 @@ impl BufferedStore {
         (self.loaded, self.loaded_with) = (rows, begun_at);
     }
 
-    /// Ends a step of the core. Returns the step's preloaded rows, so that the caller frees them outside the core's
-    /// lock.
+    /// Ends the core's handling of one input. Returns the rows that were preloaded for it, so that the caller frees
+    /// them outside the core's lock.
     pub fn end_step(&mut self) -> LoadedRows {
         let written = self.engine.written();
         let seen_by_all = self.loads.first_key_value().map_or(written, |(_, oldest)| *oldest);
@@ -141,8 +141,8 @@ impl BufferedStore {
         match failure.filter(|_| !has_stopped) {
             None => Ok(()),
             Some(at) if resume.as_slice() <= at => Err(ReadError::Io),
-            // The scan's visitor has skipped past the key at which the load failed, so the scan continues from the
-            // visitor's target.
+            // The visitor has skipped past the key at which preloading failed, so the scan continues from the key that
+            // the visitor seeks.
             Some(_) => self.scan(space, &resume, end, visit),
         }
     }

@@ -21,7 +21,7 @@ impl IndexChanges {
         self.0.lock().entry(token).or_insert_with(|| Some(entries.collect()));
     }
 
-    /// Marks an operation's changes of the index as unknown, so that no incomplete list is recorded later.
+    /// Marks a chunk operation's changes of the chunk index as unknown, so that no incomplete list is recorded later.
     pub(super) fn mark_unknown(&self, token: ChunkToken) {
         self.0.lock().insert(token, None);
     }

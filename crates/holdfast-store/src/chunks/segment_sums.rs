@@ -29,7 +29,7 @@ pub(super) struct SegmentSums {
 #[derive(Debug, Default)]
 struct State {
     sums: BTreeMap<SegmentNumber, SegmentSum>,
-    /// The last index entry that was added to the sums. Entries are added in the order of their ids.
+    /// The last chunk index entry whose hash the scrub has added to its segment's sum. Entries come in order of id.
     last_added: Option<PieceId>,
 }
 

@@ -40,7 +40,7 @@ impl WriteJob {
     }
 }
 
-/// What is left to do for a write after the stored piece was checked.
+/// What is left to do for the write of a piece, once the disk was checked for an existing copy of it.
 #[derive(Debug)]
 pub(super) enum WriteStep {
     /// Append the piece, because it is absent from the disk or damaged.

@@ -20,8 +20,8 @@ use parking_lot::{Condvar, FairMutex, Mutex};
 pub(crate) use share::Lane;
 use share::{AccessId, DiskShare, TURN_TIME_MAX};
 
-/// How often the first waiter of each lane asks again for the disk. It must poll, because background work earns disk
-/// time as time passes, without any event.
+/// How often the first waiter of each kind of background work asks again for the disk. It must poll, because background
+/// work earns disk time as time passes, without any event.
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct DiskQueue {
 pub(crate) struct DiskTurn {
     queue: Arc<DiskQueue>,
     id: AccessId,
-    /// The kind of background work that holds this turn, or `None` for a client.
+    /// The kind of background work that makes this disk access, or `None` for a client.
     lane: Option<Lane>,
     begun: Duration,
 }

@@ -29,9 +29,9 @@ const CREDIT_US_MAX: i64 = 25_000;
 /// Most disk time that background work can owe, in microseconds. It limits the pause after a long job to 2.5 s, which
 /// the members that wait for an answer tolerate.
 const DEBT_US_MAX: i64 = 500_000;
-/// The time slice after which a removal of chunks yields the disk. It also caps what one turn costs its lane.
+/// The time slice after which a removal of chunks yields the disk. It also caps what one access is charged.
 pub(super) const TURN_TIME_MAX: Duration = Duration::from_millis(100);
-/// The smoothing factor of a lane's estimated cost: the latest measured cost has a weight of one in this many.
+/// The smoothing factor of a background access's estimated disk time: the latest sample weighs one in this many.
 const SMOOTHING: u32 = 4;
 
 /// A kind of background work on the disk. The lanes take turns, so that one load of rows does not wait behind fifty
@@ -58,7 +58,7 @@ struct Access {
     /// The kind of background work to which this access belongs, or `None` for a client.
     lane: Option<Lane>,
     begun: Duration,
-    /// The value of [`DiskShare::equal_part`] when the access began.
+    /// The reading of the fair-share clock [`DiskShare::equal_part`] when this disk access began.
     equal_part: Duration,
     prepaid: Duration,
 }
@@ -68,7 +68,7 @@ struct LaneState {
     is_waiting: bool,
     running_count: usize,
     estimate: Duration,
-    /// When this lane's next turn is due, in [`DiskShare::virtual_time`].
+    /// When this kind of background work is next due for the disk, in [`DiskShare::virtual_time`].
     due: Duration,
 }
 
@@ -81,7 +81,7 @@ pub(super) struct DiskShare {
     lanes: [LaneState; Lane::COUNT],
     /// The virtual clock of start-time fair queueing, which gives each busy kind of background work the same disk time.
     virtual_time: Duration,
-    /// The disk time that background work has earned and not spent, in microseconds.
+    /// Background work's token bucket: the disk time that it has earned and not spent, in microseconds.
     balance_us: i64,
     /// The sum of the estimated disk times of all running background accesses.
     prepaid: Duration,
@@ -153,7 +153,7 @@ impl DiskShare {
         self.earn(micros(access.prepaid) - due_us);
     }
 
-    /// When the oldest running access of a lane began.
+    /// When the oldest running disk access of one kind of background work began.
     pub(super) fn oldest_in(&self, lane: Lane) -> Option<Duration> {
         Some(self.running.iter().find(|access| access.lane == Some(lane))?.begun)
     }
@@ -180,8 +180,8 @@ impl DiskShare {
         self.now < self.anticipated_until || oldest.is_some_and(|access| access.begun + WAITING_FROM <= self.now)
     }
 
-    /// The index of the lane that may use the disk now: the one that is due first among the waiting lanes within their
-    /// limits.
+    /// The index of the kind of background work that may use the disk now: the one that is due first among those that
+    /// wait and are within their limits.
     fn next_lane(&self) -> Option<usize> {
         let do_clients_wait = self.do_clients_wait();
         let may_begin = |index: &usize| match self.lanes[*index].running_count {
@@ -189,7 +189,7 @@ impl DiskShare {
             0 => true,
             // Allows only one background write access at a time, so that waiting writes gather and share the next sync.
             _ if *index == Lane::Write as usize => false,
-            // Allows a lane a second access, which keeps the disk busy and lets the lane get past an access that hangs.
+            // A second concurrent access of one kind keeps the disk busy, and gets past an access that hangs.
             1 => true,
             _ => do_clients_wait || self.prepaid < BACKLOG_MAX,
         };

@@ -21,8 +21,8 @@ pub(crate) const JOURNALS_MAX: usize = 8;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct SyncMark {
-    /// A sequence number that the last synced batch reaches, and no earlier one. With it, a salvage can decide whether
-    /// a short journal has lost its end or its middle.
+    /// A sequence number that lies above all batches before the last synced one, and not above that one. With it, a
+    /// salvage can decide whether a short journal has lost its end or its middle.
     pub last_seqno: Option<u64>,
     /// The synced state of each journal file, by the number of the file.
     pub journals: BTreeMap<u64, SyncedJournal>,

@@ -162,7 +162,8 @@ impl RowsPlacer<'_> {
         }
         warn!(%error, "the index of large objects is rebuilt, which reads the whole disk before this member starts");
         self.repair(fault, &home)?;
-        // Makes the generations agree only after the repair, or a crash would leave the wrong index in use.
+        // Aligns both devices' generation counters only after the repair, or a crash would leave the wrong index in
+        // use.
         self.link.generation = of_segments.max(of_rows.unwrap_or(0).next_multiple_of(2));
         self.complete(&home)?;
         self.save_link(&home, self.link.discard.clone())
@@ -197,8 +198,8 @@ impl RowsPlacer<'_> {
     fn repair(&mut self, fault: MetadataFault, home: &Path) -> Result<(), OpenError> {
         let (disk, rows) = (self.disk, self.data_dir.rows());
         let failed = |error| OpenError::from_io(home, error);
-        // A crash during the repair of missing rows leaves incomplete ones without `OWNER`. Rows with a sync mark were
-        // complete, so whatever they lack is damage (rule R2).
+        // A crash while missing rows are recreated leaves an incomplete database without the file `OWNER`. One with a
+        // sync mark was complete, so whatever it lacks is damage (rule R2).
         let is_resumed = fault == MetadataFault::Undated
             && self.options.metadata.repair.is_some()
             && !rows.join(MARK_FILE).try_exists().map_err(failed)?;
@@ -220,8 +221,8 @@ impl RowsPlacer<'_> {
         }
         set_rows_aside(disk, self.data_dir, self.options, self.loss)?;
         let store = RowStore::open(disk, &rows, is_missing, self.options, self.loss)?;
-        // Marks the member as refilling, because its segments may be older than the rows and lack pieces. `has_peers`
-        // cannot decide whether that matters, because it is read from the same old disk.
+        // Marks the member as needing pieces from its peers, because its segments may be older than the rows. This
+        // ignores `has_peers`, which is read from the same outdated disk.
         if fault == MetadataFault::Undated || fault == MetadataFault::Newer && wants_refill {
             let marked = store.commit([meta_row(REFILLING_KEY)]);
             marked.map_err(|failure| failed(failure.into_io()))?;

@@ -19,9 +19,9 @@ pub struct Damage {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RowLoss {
-    /// The damage has cost no rows.
+    /// No rows were lost by this damage to a file of the store.
     None,
-    /// The damage may have cost rows of any age.
+    /// Rows of any age may have been lost by this damage to a file of the store.
     Rows,
     /// The writes in one part of the journal may be lost. `before` and `after` are the values of the nearest rows of
     /// `Space::Rows` around that gap, from which the core can date it.

@@ -38,7 +38,7 @@ struct Reader<'a> {
     last_seqno: Option<u64>,
     /// The value of the last row of [`Space::Rows`] that was read from the journal so far.
     last_record: Option<Bytes>,
-    /// The journal's gaps since `last_record`, each with its file and description.
+    /// The unreadable parts of the journal since `last_record`, each with its file and description.
     open_gaps: Vec<(Arc<Path>, String)>,
 }
 
@@ -131,8 +131,8 @@ impl Reader<'_> {
             if is_last && self.last_seqno < synced_seqno {
                 return self.open_gap(path, format!("its synced writes after byte {at} are missing"));
             }
-            // Dates the gap from the start of the file: the file may have been rolled back while the store was
-            // appending to it, so the gap can lie anywhere.
+            // Dates the lost writes from the start of the journal file: the file may have been rolled back while the
+            // store was appending to it, so they can lie anywhere in it.
             self.last_record = before_file;
             self.open_gap(path, "some of its synced writes are missing".to_owned());
         }

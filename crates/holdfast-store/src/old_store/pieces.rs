@@ -83,7 +83,7 @@ impl OldStore {
     pub(crate) fn index_rows(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
         let extents = index::extent_range().0;
         let entries = self.rows_in(KeyspaceId::Chunks, &index::seal_range().1);
-        // Decides last which seals to trust, because a failing disk may lose index entries while they are being copied.
+        // Decides last which segments count as fully indexed, as a failing disk may lose entries during the copy.
         let seals = std::iter::once(()).flat_map(|()| self.trusted_seals());
         (entries.take_while(move |(key, _)| *key < extents))
             .chain(seals.map(|number| (index::seal_key(number).into(), Bytes::new())))
@@ -113,7 +113,7 @@ impl OldStore {
         rows.filter_map(|(key, value)| index::decode_entry(&key, &value))
     }
 
-    /// The sealed segments whose index entries are certainly all readable.
+    /// The full segment files whose entries in the chunk index are certainly all readable.
     fn trusted_seals(&self) -> BTreeSet<SegmentNumber> {
         let Some(keyspace) = self.keyspace(KeyspaceId::Chunks) else {
             return BTreeSet::new();

@@ -58,8 +58,8 @@ impl OldTable {
         };
         let rows = section(&file, "data");
         let (bytes, mut at) = (&file[..rows.as_ref().map_or(file.len(), |rows| rows.end)], 0);
-        // If the table of contents is damaged, only a block of another kind proves that the blocks of rows are
-        // complete.
+        // If the table's table of contents is damaged, only reaching a block that holds no rows proves that no block of
+        // rows is missing.
         let mut has_ended = rows.is_some();
         while at < bytes.len() {
             let rest = &bytes[at..];

@@ -71,7 +71,7 @@ impl RowStore {
         Ok(())
     }
 
-    /// Waits while the backlog of a running merge is full.
+    /// Stalls a writer while too many unmerged writes have piled up behind a running merge.
     pub(crate) fn wait_for_merge(&self) -> Result<(), StoreFailure> {
         let mut begun = None;
         while self.merge_backlog.is_full(self.database.write_buffer_size()) {

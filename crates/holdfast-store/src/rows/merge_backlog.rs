@@ -24,8 +24,8 @@ pub(super) struct MergeBacklog(Mutex<Option<(Keyspace, u8)>>);
 pub(super) struct BacklogLimit<'a>(&'a MergeBacklog);
 
 impl MergeBacklog {
-    /// Begins to limit the backlog for a merge of `level`. Returns `None` if the levels above are too large, and must
-    /// be merged first.
+    /// Begins to limit the writes that may pile up above `level` while it is merged. Returns `None` if the levels above
+    /// are too large, and must be merged first.
     pub(super) fn limit(&self, keyspace: &Keyspace, level: u8) -> Option<BacklogLimit<'_>> {
         *self.0.lock() = Some((keyspace.clone(), level));
         let limit = BacklogLimit(self);

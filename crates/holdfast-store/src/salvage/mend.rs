@@ -43,7 +43,7 @@ pub struct MendOptions<'a> {
     pub target: Option<&'a Path>,
     /// Whether to mend even a store that opens, so that it stops waiting for a refill from peers.
     pub is_forced: bool,
-    /// A callback into the core that makes the copied rows consistent with each other before they are used.
+    /// A callback into the core that makes the salvaged rows consistent with each other before they are used.
     pub reconcile: &'a mut dyn FnMut(&mut dyn Storage) -> Result<(), ReadError>,
     pub progress: &'a mut dyn FnMut(MendProgress),
 }
@@ -91,7 +91,7 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
         let restored = restore_frame(&disk, root).map_err(failed)?;
         damage.extend((restored.iter()).map(|path| Damage::new(path, "it was created again", RowLoss::None)));
     }
-    // The age of the rows is checked first, because opening the store rewrites a lost `OWNER` file.
+    // Checks first whether the rows are outdated, because opening the store rewrites a lost `OWNER` file.
     let doubt = doubt_on_age(source);
     let refusal = options
         .target
@@ -220,8 +220,8 @@ fn copy_all_rows(
 /// Moves the new rows from the staging directory into the store (step 3).
 fn put_in_place(disk: &Disk, home: &Path) -> io::Result<()> {
     let staging = home.join(STAGING_DIRECTORY);
-    // Removes a pending `rows.next`, which has condemned the old rows and would make the next start set the new ones
-    // aside.
+    // Removes a pending `rows.next`, which was meant to replace the old rows, and would make the next start set the
+    // mended ones aside.
     if home.join(NEXT_ROWS).exists() {
         fs::remove_dir_all(home.join(NEXT_ROWS))?;
         disk.sync_dir(WhichSync::Root, home)?;

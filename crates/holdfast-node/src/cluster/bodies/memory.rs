@@ -32,7 +32,7 @@ pub(in crate::cluster) struct BodyMemory {
     pub(in crate::cluster) incoming: FairPool,
     /// The memory pool for downloads.
     pub(in crate::cluster) outgoing: FairPool,
-    /// Limits how much of `outgoing` is used to read more than one range ahead.
+    /// Limits how much of the downloads' memory pool is used to read more than one range ahead.
     pub(in crate::cluster) far_ahead: FairPool,
     /// The disks' recent latency for reads. With `write_pace`, it decides how much memory a body tries to reserve.
     pub(super) read_pace: DiskPace,

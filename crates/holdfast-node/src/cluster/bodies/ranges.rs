@@ -34,7 +34,7 @@ pub(super) struct ChunkRange {
     pub(super) range: Range<u32>,
 }
 
-/// The size of the next read from the start of a [`ChunkRange`].
+/// The length and the memory of a download's next read, which begins at the start of a [`ChunkRange`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Cut {
     pub(super) length: u32,
@@ -82,7 +82,8 @@ impl ChunkRange {
 
     fn rebuilt(&self, stripe: Stripe, length: u32) -> Cut {
         let wanted = self.range.start..self.range.start + length;
-        // A range that spans fragments has the end of one and the start of the next, so it may need whole sources.
+        // Rebuilding a range that spans two fragments needs the end of one and the start of the next, so it may read
+        // whole source fragments.
         let source_bytes = if stripe.cut(wanted).count() > 1 {
             stripe.fragment_length(0)
         } else {

@@ -48,7 +48,8 @@ const QUEUE_WAIT: Duration = Duration::from_secs(2);
 /// The pauses before a range is asked for again after a refusal for overload. Together they stay far below the 60 s
 /// for which botocore waits for the next bytes.
 const RETRY_PAUSES_MS: [u64; 5] = [50, 200, 800, 2_000, 4_000];
-/// How often read-only disks are asked for a range while they are busy. Each attempt takes seconds, in which a store opens.
+/// How many times busy read-only disks are asked for a range. Each attempt takes seconds, in which a disk's store
+/// opens.
 const LAST_RESORT_ATTEMPTS: usize = 3;
 /// The total timeout of all attempts on read-only disks, so that a failing read still ends within botocore's 60 s.
 const LAST_RESORT_TIME: Duration = Duration::from_secs(15);
@@ -228,7 +229,7 @@ impl BodyReader {
             self.ahead.push_back(ahead);
         }
         let result = self.finish_or_retry(&read, reading).await;
-        // The loss is reported first: a chunk that only read-only disks can supply is still lost to the cluster.
+        // Reports a lost chunk before trying the read-only disks, because the cluster has lost it even if they have it.
         if let Some(report) = self.on_loss.take_if(|_| matches!(result, Err(ReadFault::Lost))) {
             report(read.clone());
         }
@@ -308,7 +309,7 @@ impl BodyReader {
         let window_bytes = self
             .window
             .bytes(self.pace(), self.client.inner.handler.farthest_round_trip());
-        // Ranges are limited in number too, as each costs a seek. Only a grown window may hold more, shorter ones.
+        // Limits the number of ranges read ahead, as each costs a seek. A window that has grown allows twice as many.
         let count_max = window_bytes / RANGE_BYTES as usize * if window_bytes > AHEAD_BYTES { 2 } else { 1 };
         self.ahead.len() < count_max && (bytes as usize) < window_bytes
     }

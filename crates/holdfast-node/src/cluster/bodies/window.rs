@@ -31,7 +31,7 @@ const REMEMBERED: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(in crate::cluster) struct DiskPace {
     times: Mutex<PaceTimes>,
-    /// Counts the stream windows that have grown: each holds a clone of this `Arc`.
+    /// Counts the streams whose window of bytes in flight has grown: each holds a clone of this `Arc`.
     grown: Arc<()>,
 }
 
@@ -92,7 +92,7 @@ impl DiskPace {
 pub(super) struct StreamWindow {
     initial_bytes: usize,
     wanted_bytes: usize,
-    /// The window's claim to a share of [`GROWN_BYTES_MAX`], and when its stream last had to wait.
+    /// Set while the window is grown: its claim on [`GROWN_BYTES_MAX`], and when its stream last had to wait.
     grown: Option<(Arc<()>, Instant)>,
 }
 
@@ -105,14 +105,15 @@ impl StreamWindow {
         }
     }
 
-    /// Notes how long the stream has waited for its oldest request.
+    /// Grows or resets the window of bytes in flight, by how long the stream has waited for its oldest request.
     pub(super) fn note_wait(&mut self, pace: &DiskPace, waited: Duration, round_trip: Duration) {
         let keeps_up = KEEPS_UP + ROUND_TRIPS_ALLOWED * round_trip;
         if (STALL..keeps_up).contains(&waited) {
             self.wanted_bytes = (2 * self.wanted_bytes).min(GROWN_BYTES_MAX);
             self.grown = Some((pace.grown.clone(), Instant::now()));
         } else if waited >= keeps_up || !is_within(self.grown.as_ref().map(|(_, stalled)| *stalled), REMEMBERED) {
-            // The disks or the client limit this stream, so its window is reset and leaves its share to other streams.
+            // The disks or the client are the bottleneck, so the window is reset, which lets other streams' windows
+            // grow.
             *self = Self::new(self.initial_bytes);
         }
     }

@@ -31,8 +31,8 @@ const CHUNKS_IN_FLIGHT: usize = 2;
 const CHUNK_DEADLINE_MS: u32 = 60_000;
 /// An imported or restored object may take this many times as long as one body, which makes eight days (rule D10).
 const COPIED_PART_COMMIT_FACTOR: u64 = 8;
-/// Uploads that take longer than this also check their deadline against the cluster's time. A faster body is committed
-/// before a collection of its chunks could pass the gate, whatever the clocks say (rule G1).
+/// Uploads that take longer than this also check their deadline against the cluster's time. A faster upload is
+/// committed before garbage collection could free its chunks, whatever the clocks say (rule G1).
 const SLOW_BODY: Duration = Duration::from_millis(2 * MESSAGE_LIFE_MS);
 
 /// Memory that an upload needs in addition to the chunk that fills up: pieces that are being hashed,
@@ -50,7 +50,7 @@ impl Drop for AbortOnDrop {
     }
 }
 
-/// Whether the cluster's trusted time is past a deadline. Sweeps use that time, and our clock may lag (rule J2).
+/// Whether the cluster's time is past a deadline. Garbage collection uses that time; our clock may lag (rule J2).
 async fn has_cluster_passed(client: &ClusterClient, deadline_ms: u64) -> bool {
     let setting = client.setting(TIME_SETTING).await.ok().flatten();
     TrustedTime::parse(setting.as_ref()).is_some_and(|time| time.reached_ms() > deadline_ms)
@@ -95,8 +95,8 @@ impl ChunkedWriter {
         Self::new(client, settings, owner, false, client.inner.commit_within_ms)
     }
 
-    /// A writer for a part that an import, a restore or replication copies. No upload names it, so only its
-    /// deadline protects it until the last part has arrived.
+    /// A writer for a part that an import, a restore or replication copies. No multipart upload refers to it, so only
+    /// its deadline keeps garbage collection away until the last part has arrived.
     #[must_use]
     pub fn copied_part(client: &ClusterClient, settings: BucketSettings, owner: ObjectKey) -> Self {
         let commit_ms = client.inner.commit_within_ms.saturating_mul(COPIED_PART_COMMIT_FACTOR);
@@ -220,7 +220,8 @@ impl ChunkedWriter {
             self.send_chunk(rest).await?;
         }
         self.wait_for_chunks().await?;
-        // A late part fails here, as a sweep may have removed its chunks. Homes check the deadline only of objects.
+        // A part fails here after its deadline, as garbage collection may have removed its chunks. Homes check the
+        // deadline only of whole objects.
         let is_late = !self.may_inline && unix_ms() > self.commit_deadline_ms;
         if is_late
             || self.begun.elapsed() > SLOW_BODY && has_cluster_passed(&self.client, self.commit_deadline_ms).await

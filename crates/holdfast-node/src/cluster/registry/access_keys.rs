@@ -25,7 +25,8 @@ impl ClusterClient {
             CachedEntry::Known(known) if is_leased => Some(known),
             CachedEntry::Known(known) => self.leased_row(&row_key, known).await?,
             CachedEntry::Expired => lookups.known(&row_key, read()).await?,
-            // Under a lease, an uncached chosen id needs no read: `change_access_key` gave its key to all holders.
+            // Under a lease, an uncached key id of a form that only operators choose needs no read: `change_access_key`
+            // has given such a key to every server with a lease.
             CachedEntry::Unknown if self.inner.handler.is_worth_reading(id) || (!is_leased && is_valid_key_id(id)) => {
                 lookups.unknown(&row_key, read()).await?
             }
@@ -86,7 +87,8 @@ impl ClusterClient {
         Ok(key)
     }
 
-    /// Whether the stored key of this id has an identity, or this key's user has a row, as a majority knows it.
+    /// Whether the stored access key of this id has a `KeyIdentity`, or the key's user has an entry in the registry.
+    /// Asks a majority.
     pub(crate) async fn needs_identity(&self, key: &AccessKey) -> Result<bool, ReadFault> {
         let (row, _) = self.read_entry(access_key_row_key(&key.id)).await?;
         if key_in(row.entry()).is_some_and(|stored| stored.identity.is_some()) {

@@ -218,7 +218,8 @@ impl ClusterClient {
             let mut changed = Bucket::clone(&stored);
             change(&mut changed);
             let is_changed = changed != *stored;
-            // The version rises only for a live bucket, or homes would think its deletion was called off (rule B5).
+            // Only a live bucket gets a new settings version, or homes would think its deletion was cancelled (rule
+            // B5).
             changed.settings.version += u64::from(changed.state == BucketState::Live);
             is_changed.then_some(RegistryEntry::Bucket(changed))
         };
@@ -245,7 +246,8 @@ impl ClusterClient {
                     .await;
                 let answer = answer.ok_or(DeleteBucketFault::Read(ReadFault::Overloaded))?;
                 if let Some(result) = deletion.answered(answer) {
-                    // Only a successful deletion caches the row: a failed one may have read it long before `sent_at`.
+                    // Caches the bucket's row only on success: a failed deletion may have read it long before
+                    // `sent_at`.
                     if result.is_ok() {
                         let entry = RegistryEntry::Bucket(deletion.bucket().clone());
                         client.inner.handler.note_entry(&entry, sent_at);

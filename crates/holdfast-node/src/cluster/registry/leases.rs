@@ -302,7 +302,7 @@ impl Leases {
 
     pub(in crate::cluster) fn grant(&self, row_key: String, asked_at: Instant) {
         let mut confirmed = self.confirmed.write();
-        // We evict only when the table would grow, so that the amortised cost of a grant is constant.
+        // Evicts expired row leases only when the table would grow, so that an insert has constant amortised cost.
         if confirmed.len() >= LEASES_TIDIED_FROM.max(confirmed.capacity()) {
             confirmed.retain(|_, asked_at| asked_at.elapsed() < LEASE);
         }

@@ -31,10 +31,11 @@ const PIN_TAG: u8 = 1;
 
 const PIN_BYTES: usize = 9;
 
-/// The most pins in a setting's row, to keep the row small. One further pin stands for all lock buckets.
+/// The most buckets with object lock that a setting's row lists as needing it. One further entry stands for all of
+/// them.
 const PINS_MAX: usize = 1_000;
 
-/// The pin that stands for all lock buckets. No real bucket has this id.
+/// The id that stands for every bucket with object lock among those that need a setting. No real bucket has it.
 const ALL_LOCK_BUCKETS: BucketId = BucketId(0);
 
 fn pins_in(extensions: &[u8]) -> impl Iterator<Item = BucketId> {
@@ -57,7 +58,7 @@ fn has_value(entry: &RegistryEntry) -> bool {
 }
 
 impl ClusterClient {
-    /// Keeps a setting from being removed while this lock bucket exists. Returns false if it has no value.
+    /// Keeps a setting from being removed while this bucket with object lock exists. Returns false if it has no value.
     pub async fn pin_setting(&self, name: &str, bucket: BucketId) -> Result<bool, WriteError> {
         let pin = |read: &mut RegistryRow| {
             let row = read.row.as_mut()?;
@@ -82,7 +83,8 @@ impl ClusterClient {
                 return Ok(pinning);
             }
             let remove = |read: &mut RegistryRow| {
-                // The setting is removed only if its row is as it was checked, so a pin added since then prevents that.
+                // Removes the setting only if its row is unchanged since the check, because a bucket may have begun to
+                // need it.
                 let row = read
                     .row
                     .as_mut()
@@ -103,7 +105,8 @@ impl ClusterClient {
         })
     }
 
-    /// Whether this row may replace the stored one: it keeps the value and the pins that existing buckets rely on.
+    /// Whether a setting's new row may replace the stored one: if existing buckets with object lock need the setting,
+    /// it must keep the value and still list them.
     pub(crate) async fn keeps_pins(&self, new: &EntryRow) -> Result<bool, ReadFault> {
         let Some(stored) = self.read_entry(new.entry.row_key()).await?.0.row else {
             return Ok(true);

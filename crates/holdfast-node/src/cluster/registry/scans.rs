@@ -12,7 +12,7 @@ use holdfast_core::wire::request::ReadFault;
 
 use crate::cluster::ClusterClient;
 
-/// A row key that no row has. Only a member's lease covers it, since a gateway's covers just the rows it has read.
+/// A key that no registry row has, to test for a lease of the whole registry. A gateway's covers only rows it has read.
 const ANY_ROW: &str = "";
 
 impl ClusterClient {

@@ -37,9 +37,10 @@ pub(crate) struct Applicant {
 pub(crate) enum Entitlement {
     /// The node may join: it has a valid token, or the shared secret where that admits nodes.
     Join,
-    /// The founding's token. After the founding, it only gets a member the answer that it missed.
+    /// The token made for the founding. Later it only lets a founding member fetch the founder's answer again.
     FoundingToken,
-    /// The shared secret where it admits no nodes. It gets a missed answer, or lets a node ask to replace a member.
+    /// The shared secret, where it admits no new nodes. It only lets a founding member fetch the founder's answer
+    /// again, or a node ask to replace a member.
     SecretOnly,
 }
 

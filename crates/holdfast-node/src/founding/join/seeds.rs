@@ -71,7 +71,7 @@ impl Seeds {
         Ok(Self { seeds, port })
     }
 
-    /// The first seed, if it is an address.
+    /// The first seed (a place to look for the cluster), if it is an address and not a file.
     #[must_use]
     pub fn first(&self) -> Option<&str> {
         match self.seeds.first() {

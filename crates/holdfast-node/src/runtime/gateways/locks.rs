@@ -20,7 +20,7 @@ impl RunningNode {
         let is_allowed = match &row.entry {
             RegistryEntry::Bucket(new) => self.keeps_lock(new).await,
             RegistryEntry::Setting(new) if new.name.starts_with(NAMED_KEYS) => self.client.keeps_pins(row).await,
-            // A gateway creates the first cluster key. Only nodes replace the master key.
+            // A gateway may create the cluster's encryption keys, but only nodes may change them.
             RegistryEntry::Setting(new) if new.name == CLUSTER_KEYS => {
                 let stored = self.client.confirmed_setting(CLUSTER_KEYS).await;
                 stored.map(|stored| stored.is_none() || stored == new.value)

@@ -144,8 +144,8 @@ impl RunningNode {
         registry_filter::without_secrets(answer, knows_users(hello)).unwrap_or(Answer::ReadFailed(ReadFault::Damaged))
     }
 
-    /// Refuses a row that no gateway may write, and puts the secret back into a key. The ETag stays,
-    /// because a hash of the row with the fingerprint tells rows apart as well.
+    /// Refuses a registry row that no gateway may write, and replaces an access key's fingerprint by its secret. The
+    /// ETag stays, because a hash of the row with the fingerprint distinguishes rows just as well.
     async fn prepare_row(&self, hello: &Hello, put: &mut Put) -> Result<(), WriteFault> {
         let mut row = registry_filter::permitted_row(put).ok_or(WriteFault::Damaged)?;
         self.check_locks(&row).await?;
@@ -202,7 +202,7 @@ pub(in crate::runtime) fn adapt_reply(message: &mut Message, is_for_0_3: impl Fn
     }
 }
 
-/// Whether a gateway judges keys by the rows of their users (rule I7).
+/// Whether a gateway's release checks an access key against its user's registry entry (rule I7).
 const fn knows_users(gateway: &Hello) -> bool {
     gateway.format_levels.1 >= LEVEL_OF_0_4
 }

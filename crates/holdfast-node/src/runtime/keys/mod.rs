@@ -40,7 +40,7 @@ const RESUME_AFTER: Duration = Duration::from_secs(3);
 pub struct RotationError {
     /// Names the node that stands in the way, and why.
     pub reason: String,
-    /// Whether a node may hold new keys. The members then finish the rotation when they can.
+    /// Whether some node may already hold the new keys. The members then finish the key rotation when they can.
     pub has_begun: bool,
 }
 
@@ -77,7 +77,7 @@ impl RunningNode {
         self.inner.keys.keyring.subscribe()
     }
 
-    /// Checks that all members answer, and finishes a rotation that is under way.
+    /// Checks that all members answer, and finishes a key rotation that is under way.
     pub async fn finish_rotation(&self) -> Result<Keyring, RotationError> {
         let driven = self.inner.drive(self.inner.keys.keyring()).await;
         driven.map_err(|reason| RotationError {
@@ -115,8 +115,8 @@ impl Inner {
                     offered.await?;
                 }
             } else {
-                // All members get the step in parallel, so that a gateway reconnects once, and not once
-                // for each of its nodes.
+                // Sends this phase of the key rotation to all members in parallel, so that a gateway reconnects once,
+                // and not once for each of its nodes.
                 try_join_all(offers).await?;
             }
             let Some(next) = offer.next() else { return Ok(offer) };
@@ -137,7 +137,7 @@ impl Inner {
 
     async fn offer(self: &Arc<Self>, member: NodeId, offer: &Keyring) -> Result<(), String> {
         if member == self.identity.node {
-            // The step runs in a task of its own, so that a cancelled caller cannot leave it half taken.
+            // Adopts the keys in a task of its own, so that a cancelled caller cannot leave them half applied.
             let taken = tokio::spawn(self.clone().take_offer(offer.clone())).await;
             return taken.map_err(|error| error.to_string())?;
         }
@@ -178,7 +178,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Offers the keys to a member that has connected, because it may come from a backup.
+    /// Sends rotated keys to a member that has connected, because it may have been restored from an older backup.
     pub(super) fn share_keys(self: Arc<Self>, member: NodeId) {
         let keyring = self.keys.keyring();
         if !keyring.is_as_founded() {
@@ -202,7 +202,7 @@ impl Inner {
     }
 }
 
-/// Finishes each rotation whose driver has crashed or given up. Ends with the node.
+/// Finishes each key rotation whose coordinating node has crashed or given up. Runs until this node is dropped.
 pub(super) async fn resume(node: Weak<Inner>, mut keyring: watch::Receiver<Keyring>) {
     let mut logged = None;
     while keyring

@@ -1,5 +1,4 @@
-//! What the autopilot in the core needs of the runtime: the size of the store, and a log of what
-//! blocks it.
+//! Assists the autopilot, which replaces dead members: measures the store for it, and logs what blocks it.
 
 use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
@@ -10,17 +9,17 @@ use tracing::warn;
 
 use crate::runtime::Inner;
 
-/// How often the store is measured while a member is down, and how often an obstacle is logged
-/// again. Measuring reads the metadata of every segment file.
+/// How often the store's size is measured while a member is down, and how often the reason that blocks the member's
+/// automatic replacement is logged again. Measuring reads the metadata of every segment file.
 const REPEAT_US: u64 = 600_000_000;
 
-/// When the store was last measured and an obstacle last logged, in monotonic microseconds. Both are
-/// `None` while all members are up.
+/// When the store's size was last measured, and when it was last logged why a dead member cannot be replaced, in
+/// monotonic microseconds. Both are `None` while all members are up.
 #[derive(Default)]
 pub(in crate::runtime) struct AutopilotTimes {
     measured_us: Option<u64>,
     logged_us: Option<u64>,
-    /// The kind of obstacle that was last logged. An obstacle of another kind is logged at once.
+    /// The last logged kind of reason why a dead member cannot be replaced. Another kind is logged at once.
     logged_kind: Option<Discriminant<AutopilotObstacle>>,
 }
 
@@ -99,7 +98,7 @@ impl Inner {
             AutopilotObstacle::OnlyCopies => {
                 "the members that are away may hold the only copies of some writes. Start one if you can".to_owned()
             }
-            // A refused take-over is not logged here, because its notice has been logged with the reason.
+            // A refused take-over is not logged here, because it has already been logged with its reason.
             AutopilotObstacle::TakeOverRefused => return,
             AutopilotObstacle::Refused => {
                 "the change is refused. `holdfast cluster remove --dry-run` says why".to_owned()

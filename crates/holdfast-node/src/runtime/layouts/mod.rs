@@ -36,7 +36,7 @@ impl RunningNode {
         self.inner.lock_core().node.preview(change)
     }
 
-    /// What [`Self::preview`] knows beyond the layout when it judges codes and removals.
+    /// The facts from the registry and gossip by which [`Self::preview`] checks new erasure codes and removals.
     #[must_use]
     pub fn code_facts(&self) -> CodeFacts {
         self.inner.lock_core().node.code_facts()

@@ -58,8 +58,8 @@ impl Inner {
         true
     }
 
-    /// Waits until this node's registry has the write. Returns false if the layout has another stamp, because the
-    /// members that were asked may then not be all.
+    /// Waits until this node's registry has the write of a row. Returns false if this node's layout is not the asker's,
+    /// because the asker may then have missed some members.
     async fn await_write(&self, stamp: LayoutStamp, row_key: &str, tick: Tick) -> bool {
         let mut changes = self.registry_changes.subscribe();
         loop {

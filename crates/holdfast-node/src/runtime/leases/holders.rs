@@ -1,4 +1,4 @@
-//! The gateways that may trust a row because of this node, and until when.
+//! Tracks the gateways that hold a lease from this node, and when each lease ends.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -10,7 +10,7 @@ use crate::cluster::LEASE;
 #[derive(Default)]
 pub(in crate::runtime) struct LeaseHolders {
     gateways: BTreeMap<NodeId, Instant>,
-    /// Until when leases may be held by servers that no member knows of, and so would not be asked to confirm.
+    /// Until when untracked servers may hold leases. They would not be asked to confirm a change of the registry.
     pub(super) unknown_until: Option<Instant>,
 }
 
@@ -22,7 +22,7 @@ impl LeaseHolders {
         }
     }
 
-    /// Notes that holders may be missing: a restart forgets gateways, and a new layout may remove members.
+    /// Records that untracked servers may hold leases: a restart forgets gateways, and a layout may remove members.
     pub(in crate::runtime) fn lose_track(&mut self, now: Instant) {
         self.unknown_until = Some(now + LEASE);
     }

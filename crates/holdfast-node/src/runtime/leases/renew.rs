@@ -44,7 +44,7 @@ impl Inner {
         start.is_some()
     }
 
-    /// The first voter before this node that is up. All members use the same order, so lease requests form no cycle.
+    /// The member to ask for a lease: the first voting member before this node that is up. One order prevents cycles.
     fn first_member_before_me(&self, layout: &Layout) -> Option<NodeId> {
         let mut earlier = layout.voters().take_while(|member| *member != self.identity.node);
         earlier.find(|member| self.lock_core().node.is_up(*member))
@@ -55,7 +55,7 @@ impl Inner {
         let LeaseReply::Granted(grant) = self.call_server(member, LeaseRequest::Share(stamp)).await else {
             return None;
         };
-        // A lease that began before this run is refused: the last run may have confirmed a change and then lost it.
+        // Refuses a lease that began before this process: the last one may have confirmed a change and then lost it.
         let start = asked_at.checked_sub(grant.age).filter(|start| *start >= self.started)?;
         self.includes(grant.digest).then_some(start)
     }
@@ -72,7 +72,7 @@ impl Inner {
         (tally.verdict() == QuorumState::Met).then_some(asked_at)
     }
 
-    /// The digest for which a member vouches, if this node's registry includes it.
+    /// Asks a member for its registry's digest, and returns it if this node's registry has all of those changes.
     async fn matching_digest(&self, member: NodeId, stamp: LayoutStamp) -> Option<RegistryDigest> {
         if member == self.identity.node {
             return self.vouch(stamp);
@@ -83,8 +83,8 @@ impl Inner {
         }
     }
 
-    /// Whether this node's registry includes a digest. It is false after a failure of the store, because requests are
-    /// then judged by an older registry than the core's.
+    /// Whether this node's registry has every change of the registry with this digest. It is false after a failure of
+    /// the store, because requests then use an older registry than the core's.
     fn includes(&self, digest: RegistryDigest) -> bool {
         self.lock_core().node.registry_history().includes(digest) && !self.engine.has_failed()
     }
@@ -95,7 +95,7 @@ impl Inner {
     }
 }
 
-/// Both kinds of grant read the registry after the lease, because an earlier state may lack what the lease promises.
+/// Sharing a lease reads the registry after getting the lease, as an earlier state may lack what the lease promises.
 impl RunningNode {
     pub(super) async fn share_with_member(&self, stamp: LayoutStamp) -> Option<LeaseGrant> {
         let start = self.client.lease_to_pass_on().await?;

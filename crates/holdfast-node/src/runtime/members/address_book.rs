@@ -55,14 +55,14 @@ struct AddressRecord {
 /// What an announcement of members' addresses has changed in the address book.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Changes {
-    /// Another member has moved.
+    /// Another member's addresses have changed.
     others_moved: bool,
     /// Other members have a wrong address of this node, so it must announce its own again.
     contradicts_own: bool,
 }
 
 impl AddressBook {
-    /// Reads the moves that are on disk. `own` are this node's current addresses, unless they are
+    /// Reads the stored changes of members' addresses. `own` are this node's current addresses, unless they are
     /// unchanged.
     pub(in crate::runtime) fn open(
         data: &Path,
@@ -157,14 +157,14 @@ impl AddressBook {
         *self.present.lock() = present;
     }
 
-    /// Notes a node that joins. A layout has only its node port, so its other addresses are announced
-    /// as a move.
+    /// Records the addresses of a joining node. A layout has only its node port, so the others are announced as a
+    /// change of address.
     pub(in crate::runtime) fn note_joiner(&self, at: MemberAddresses) {
         self.apply(vec![AddressRecord { at, since_ms: 1 }]);
     }
 
-    /// Applies the moves in a stored member list. Unreadable moves are skipped, because the other
-    /// members announce them again.
+    /// Applies the address changes in a stored member list. Unreadable ones are skipped, because the other members
+    /// announce them again.
     pub(in crate::runtime) fn restore(&self, moves: &[u8]) {
         self.apply(decode(moves).unwrap_or_default());
     }
@@ -188,8 +188,8 @@ impl AddressBook {
             if moves.at == known.at {
                 known.since_ms = moves.since_ms;
             } else if moves.at.node == self.me {
-                // An announcement of this node's former addresses is superseded with a later time. This node must have
-                // lost the time of its move, or its clock was set back.
+                // Supersedes an announcement of this node's former addresses with a later time. This node must have
+                // lost the time at which its addresses changed, or its clock was set back.
                 known.since_ms = moves.since_ms + 1;
                 changes.contradicts_own = true;
             } else {
@@ -289,7 +289,7 @@ pub(in crate::runtime) fn peer_addresses(addresses: &BTreeMap<NodeId, String>) -
     addresses.iter().map(member).collect()
 }
 
-/// Whether a message is an announcement of moves, and not for the core.
+/// Whether a message announces changed addresses of members, and so is not for the core.
 pub(in crate::runtime) fn is_moves_message(message: &[u8]) -> bool {
     message.first() == Some(&MOVED)
 }

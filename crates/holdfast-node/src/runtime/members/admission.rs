@@ -157,7 +157,7 @@ fn name_of(layout: &Layout, node: NodeId) -> String {
         .map_or_else(|| node.to_string(), |member| member.name.clone())
 }
 
-/// Makes a name unique with a number, because a wiped machine rejoins while its old node id still has the name.
+/// Makes a member's name unique with a number, because a wiped machine rejoins while its old node id has the name.
 fn free_name(layout: &Layout, wanted: &str) -> String {
     let (mut name, mut number) = (wanted.to_owned(), 1);
     while layout.members().iter().any(|member| member.name == name) {
@@ -191,13 +191,13 @@ impl AdmittingMember {
             .ok_or_else(|| ChallengeFailure::later("that node is stopping"))
     }
 
-    /// The founding whose answers this member repeats, until a key is replaced. A stolen backup of the founder has the
-    /// founding token and a registered key, and must not get new keys.
+    /// The founder's state, from which it answers founding members again, or `None` once a key was rotated. A stolen
+    /// backup of the founder has the founding token and a registered key, and must not get new keys.
     fn open_founding(&self, node: &RunningNode) -> Option<&FoundingState> {
         (self.founding.as_ref()).filter(|_| node.inner.keys.keyring().is_as_founded())
     }
 
-    /// Decides on a node that has proved the shared secret to a member which does not admit nodes by that secret.
+    /// Decides whether a node may join with the shared secret although this member admits no new nodes by that secret.
     fn check_secret_holder(&self, node: &RunningNode, id: NodeId, address: &str) -> Result<(), ChallengeFailure> {
         let (layout, now) = (node.layout(), std::time::Instant::now());
         let (is_member, is_founder) = (layout.role(id).is_some(), self.open_founding(node).is_some());
@@ -215,7 +215,7 @@ impl AdmittingMember {
                 name_of(&layout, former.node)
             ))),
             None if is_founder => Err(ChallengeFailure::Refused(SECRET_ENDED.into())),
-            // The node retries, because the founder may repeat its answer, or another member may admit by the secret.
+            // The joining node retries, as the founder may still answer it, or another member may admit by the secret.
             None => Err(ChallengeFailure::later(SECRET_ENDED)),
         }
     }

@@ -66,7 +66,7 @@ impl Inner {
         }
     }
 
-    /// Brings everything outside the core up to the core's layout. Blocks for a sync.
+    /// Applies the core's newest layout to the rest of the node, such as the stored member list. Blocks for a sync.
     pub(in crate::runtime) fn follow_layout(&self) {
         let mut list = self.member_list.lock();
         if !list.advance(self.layout()) {
@@ -115,7 +115,8 @@ impl Inner {
             return;
         }
         if own.members().len() == 1 {
-            // The only member stops as an old copy: it alone can have chosen the newer layout, so it lost its store.
+            // A cluster's only member stops as outdated: it alone can have chosen the newer layout, so its store has
+            // lost that.
             return match theirs.save(&self.data) {
                 Ok(()) => self.stop_by_itself(StopReason::OldCopy),
                 Err(error) => warn!(advice = error.advice(), "cannot store the members: {error}"),
@@ -139,7 +140,8 @@ impl Inner {
         self.feed(Input::Peer(from, Envelope { header, message }));
     }
 
-    /// Keeps a drained node's handover report from saying that it may leave, while it still has clients.
+    /// Makes a drained node report its handover as unfinished while it still has clients, so that it is not removed
+    /// yet.
     pub(in crate::runtime) fn delay_departure(&self, message: &mut Message) {
         let Message::LayoutReply {
             result: Ok(LayoutReply::Report(report)),

@@ -21,7 +21,7 @@ pub(in crate::runtime) fn is_row_of_versions(space: Space, key: &[u8], value: &[
         Space::Versions | Space::HintVersions => true,
         Space::Rows => record_in_row(value).is_ok_and(is_newer),
         Space::Hints => decode_hint(value).is_ok_and(|hint| !hint.record.version().is_null()),
-        // The value is tested first, because nearly every body fails that test by its first byte.
+        // Decodes the value before the key, because nearly every body fails as a registry entry at its first byte.
         Space::Bodies => {
             decode_entry(value).is_ok_and(|entry| entry.needs_versions_level())
                 && Place::parse(key).is_some_and(|(place, _)| place.bucket == SYSTEM_BUCKET)

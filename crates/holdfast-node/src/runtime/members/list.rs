@@ -28,8 +28,8 @@ pub(in crate::runtime) struct MemberList {
     pub(in crate::runtime) moves: Vec<u8>,
 }
 
-/// The eras of the newest layout in a data directory, read without opening its store (rule T6). `first` is the layout
-/// in which its member began.
+/// The eras of a data directory's newest layout, read without opening its store (rule T6). Each layout that is forced
+/// without a vote begins an era. `first` is the layout in which the directory's member began.
 ///
 /// # Errors
 /// When the list of members cannot be read.
@@ -57,7 +57,7 @@ impl MemberList {
         copies::write(&path, &self.encode(), PUBLIC).map_err(|error| IdentityError::io(&path, &error))
     }
 
-    /// Adopts a layout if it is newer than the list's, and returns whether it was.
+    /// Adopts a layout if it is newer than the one in this member list, and returns whether it was.
     pub(in crate::runtime) fn advance(&mut self, layout: Arc<Layout>) -> bool {
         let is_newer = layout.stamp() > self.layout.stamp();
         if is_newer {

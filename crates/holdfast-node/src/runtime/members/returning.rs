@@ -22,7 +22,7 @@ const APPROVAL_VALID_FOR: Duration = Duration::from_secs(120);
 /// A node that has proved the cluster secret, and has the address of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReturningNode {
-    /// The member whose address the returning node has.
+    /// The member that the node would replace, because it has come back with that member's address and an empty disk.
     pub former: NodeId,
     /// The id under which the node would join.
     pub id: NodeId,

@@ -16,7 +16,7 @@ use crate::runtime::RunningNode;
 const RETRY_EVERY: Duration = Duration::from_secs(2);
 const SEEDS_AT_ONCE: usize = 16;
 
-/// A search ended while this node reached no majority of the members.
+/// The error when a search for members at the seed addresses ends without connections to a majority.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "this node reaches no majority of its cluster: no member answers at {}{}",

@@ -27,18 +27,19 @@ use super::disk::ReadOnlyDisk;
 use crate::identity::is_removed;
 use crate::runtime::{Inner, RunningNode};
 
-/// How many records are compared at once. Each may be a request to the core, so this must stay far below its limit.
+/// How many records of a lost disk are compared at once. Each may be a request, so this stays far below the core's
+/// limit.
 const RECORDS_AT_ONCE: usize = 32;
-/// The pause before a page is compared again after a read of the half has failed.
+/// The pause before a lost disk's records are compared again after a read from the surviving half has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How often a page of records is compared before we conclude that the half cannot read one of them at all.
+/// How many times a page of a lost disk's records is compared before the surviving half counts as unable to read it.
 const ATTEMPTS_MAX: usize = 30;
-/// The longest that comparing lost disks keeps a node unready, in microseconds. Most reads work without that.
+/// The longest that a node reports "not ready" while it compares lost disks, in microseconds. Most reads work anyway.
 const UNREADY_US_MAX: u64 = 10_000_000;
 
-/// Why a lost disk is no guarantor.
+/// Why a lost disk does not prove that the surviving half of the disks has every write.
 enum Doubt {
-    /// The half has ended, or this node is stopping.
+    /// The surviving half of the disks no longer serves as a half, or this node is stopping.
     Obsolete,
     Because(&'static str),
 }
@@ -46,7 +47,7 @@ enum Doubt {
 const DAMAGED: Doubt = Doubt::Because("some of its records cannot be read");
 
 impl RunningNode {
-    /// Whether this node belongs to a half that has just begun, and that will soon know whether it lacks writes.
+    /// Whether this node's half of the disks has just begun to serve alone, and still checks the lost disks for writes.
     #[must_use]
     pub fn is_awaiting_guarantors(&self) -> bool {
         let state = &self.inner.read_only;
@@ -67,7 +68,8 @@ impl Inner {
     }
 }
 
-/// Compares each disk once for each agreement of a half. Disks do not wait for each other, since one may hang.
+/// Compares each read-only disk with the surviving half of the disks, once each time that half agrees to serve reads.
+/// Disks do not wait for each other, since one may hang.
 pub(super) async fn follow_half(inner: Weak<Inner>) {
     let (mut comparisons, mut begun_us) = (JoinSet::new(), None);
     while let Some(node) = inner.upgrade() {
@@ -92,7 +94,7 @@ pub(super) async fn follow_half(inner: Weak<Inner>) {
     }
 }
 
-/// The comparison of one lost disk with the half that has agreed at `since_us`. All its methods block.
+/// Compares one lost disk with the surviving half that agreed at `since_us` to serve reads. All its methods block.
 struct Comparison {
     inner: Weak<Inner>,
     since_us: u64,
@@ -128,7 +130,7 @@ impl Comparison {
     }
 
     fn admit(&self, disk: &ReadOnlyDisk, member: NodeId) -> Result<(), Doubt> {
-        // The store is opened anew, because one that was opened for pieces may date from before the member's last run.
+        // Reopens the disk's store, because one that was opened to read pieces may predate its member's last run.
         let store = disk.open().ok_or(DAMAGED)?;
         let guarantor = Guarantor::read(member, |key| store.get(Space::Meta, key));
         let guarantor = guarantor.filter(|_| !is_removed(&disk.path));
@@ -168,7 +170,8 @@ impl Comparison {
                 .map(|(place, record)| node.half_holds(place, record));
             let answers = node.inner.runtime.block_on(join_all(reads));
             if answers.contains(&Some(false)) {
-                // The half is checked again first, because one of its disks may have failed during the reads.
+                // First checks that the surviving half still serves, as one of its disks may have failed during the
+                // reads.
                 return self.node().and(Err(Doubt::Because("it has a write that they lack")));
             }
             if !answers.contains(&None) {
@@ -182,7 +185,7 @@ impl Comparison {
 }
 
 impl RunningNode {
-    /// Whether this node's own copy has all of a record, which saves a request for most keys. Blocks.
+    /// Whether this node's copy of a key has all writes of a lost disk's record, which usually saves a request. Blocks.
     fn holds_as_home(&self, place: &Place, record: &Record) -> bool {
         let settings = self.client.registry().settings_of(place.bucket);
         let is_home =
@@ -194,12 +197,12 @@ impl RunningNode {
         own.is_some_and(|(_, own)| Guarantor::adds_nothing(record, &own))
     }
 
-    /// Whether the disks of the half together have all of a record. `None`: the read has failed.
+    /// Whether the surviving half of the disks has all writes of a lost disk's record. `None`: the read has failed.
     async fn half_holds(&self, place: &Place, record: &Record) -> Option<bool> {
         let registry = self.client.registry();
         let settings = match place.bucket {
             SYSTEM_BUCKET => system_settings(self.layout().members().len()),
-            // Records of a bucket whose name was used again count as held, because no client can read them.
+            // Records of a deleted bucket whose name was reused count as present, because no client can read them.
             bucket if registry.is_past(bucket) => return Some(true),
             bucket => registry.settings_of(bucket)?,
         };

@@ -27,7 +27,7 @@ use disk::ReadOnlyDisk;
 
 /// The most requests of members that may wait for the read-only disks. Each holds at most one piece in memory.
 const QUESTIONS_MAX: usize = 64;
-/// How often the disks are checked for idleness, and the core for a half.
+/// How often to check for unused read-only disks, and whether this node serves as part of a half of its machine.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct ReadOnlyDisks {
@@ -35,7 +35,7 @@ pub(super) struct ReadOnlyDisks {
     /// The tasks that poll the read-only disks. Replacing the set aborts them.
     tasks: Mutex<JoinSet<()>>,
     questions: Arc<Semaphore>,
-    /// The time of the latest agreement of a half for which all read-only disks have been compared.
+    /// Identifies, by its start time, the latest surviving half with which all read-only disks have been compared.
     compared_half_us: AtomicU64,
     reads: AtomicU64,
 }

@@ -20,8 +20,8 @@ use tokio::sync::oneshot;
 use super::disk::DiskBusy;
 use crate::runtime::Inner;
 
-/// The timeout of a survey of the read-only disks. It must stay below the 700 ms after which a survey repeats its
-/// question. A slower disk makes the reader survey again.
+/// The timeout for asking the read-only disks which pieces of a chunk they hold. It must stay below the 700 ms after
+/// which the reader repeats that question, as it does for a slower disk.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the read of a piece may take with its wait in the queue. It is half of a reader's deadline.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);

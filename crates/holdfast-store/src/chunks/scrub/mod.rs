@@ -30,14 +30,14 @@ use scan::SegmentScan;
 const ENTRIES_AT_ONCE: usize = 16_384;
 /// Most suspect pieces that one step of the scrub reports.
 const SUSPECTS_AT_ONCE: usize = 256;
-/// Most doubtful segments that the scrub collects before it reports their pieces, so that its stored position stays
-/// small.
+/// Most segments that disagree with the chunk index that the scrub collects before it reports their pieces, so that its
+/// stored position stays small.
 const DOUBTFUL_COUNT_MAX: usize = 1_024;
 
 pub(crate) struct Scrubber {
     files: Arc<SegmentFiles>,
     rows: Arc<RowStore>,
-    /// The stage of the running scrub, or `None` if no scrub is running.
+    /// What the running scrub is reading at present, or `None` if no scrub is running.
     stage: Mutex<Option<Stage>>,
 }
 
@@ -150,7 +150,7 @@ struct IndexPass {
     from: Vec<u8>,
     partition: Partition,
     partition_count: usize,
-    /// Whether no index entry was read since the last error, so that another error counts as the same damage.
+    /// Whether no chunk index entry was read since the last error, so that another error counts as the same damage.
     is_in_damage: bool,
 }
 
@@ -164,7 +164,7 @@ impl IndexPass {
         }
     }
 
-    /// Visits the next page of index entries, and returns whether the pass is over.
+    /// Visits the scrub's next page of chunk index entries, and returns whether the index has ended.
     fn read_page(
         &mut self,
         rows: &RowStore,

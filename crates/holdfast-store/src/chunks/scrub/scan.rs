@@ -24,9 +24,9 @@ const READ_BYTES: u64 = 8 << 20;
 
 pub(super) struct SegmentScan {
     pub(super) number: SegmentNumber,
-    /// The segment's sum of hashes and its end according to the index, when the scan began.
+    /// The sum of the hashes of the segment's index entries, and its end, when the scrub began to read the segment.
     expected: SegmentSum,
-    /// The sum of the hashes of the records before `offset`.
+    /// The sum of the hashes of the segment's records before `offset`, to compare with that of its index entries.
     sum: u64,
     offset: u64,
     /// Bytes from `offset` on that are read but not verified: whole pages of a record that the next read completes.
@@ -44,8 +44,8 @@ impl SegmentScan {
         }
     }
 
-    /// Whether the scan found a record for every index entry of the segment. Accepts the old or the current sum,
-    /// because a concurrent removal may have come before or after the reads.
+    /// Whether the scrub found a record for every index entry of the segment, judged by sums of hashes. Accepts the
+    /// index's old or current sum, because a concurrent removal may have come before or after the reads.
     pub(super) fn matches_index(&self, files: &SegmentFiles) -> bool {
         self.sum == self.expected.sum || self.sum == files.sums.of(self.number).sum
     }

@@ -70,7 +70,7 @@ pub(crate) struct FullMerge<'a> {
 }
 
 impl RowStore {
-    /// The keyspaces in which rows are deleted.
+    /// The existing keyspaces in which rows get deleted, so that merging them can reclaim space.
     pub(crate) fn merged_keyspaces(&self) -> impl Iterator<Item = KeyspaceId> {
         KeyspaceId::all().filter(|id| *id != KeyspaceId::Marks && self.exists(*id))
     }
@@ -122,8 +122,8 @@ impl FullMerge<'_> {
         // for ever.
         let mut tried = BTreeSet::new();
         loop {
-            // Merges the upper levels in each round, because lsm-tree drops an empty blob file only in the next merge.
-            // This also carries down what `merge_beside_flushes` has left in level 1.
+            // Merges the upper levels in each iteration, because lsm-tree drops an empty blob file only in the next
+            // merge. This also carries down the tables that `merge_beside_flushes` has left in level 1.
             self.merge_levels(keyspace, 0..LAST_LEVEL - 1)?;
             let tables = tables_of(keyspace, LAST_LEVEL - 1..LAST_LEVEL + 1);
             let mut files = BlobFileUsage::list(keyspace, &tables)?;
