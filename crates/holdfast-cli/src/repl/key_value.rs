@@ -62,7 +62,7 @@ pub async fn save(session: &Session, key: &str, content: &str) -> Result<Reply, 
     let rest = session.rest()?;
     let create = || rest.create_object(&uri, PLAIN_TEXT, content.into());
     let (mut answer, mut text) = (create().await, String::new());
-    // `not_implemented` may hide a missing bucket: an earlier release refuses the condition before it checks that.
+    // The bucket may be missing even after `not_implemented`: an earlier release refuses conditions before looking.
     let may_lack_bucket = answer
         .as_ref()
         .is_err_and(|error| error.has_code("no_such_bucket") || error.has_code("not_implemented"));

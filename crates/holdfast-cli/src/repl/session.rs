@@ -84,7 +84,8 @@ impl Session {
             ReplCommand::Path => chord::path(self, first).await?,
             ReplCommand::Use => buckets::switch(self, first).await?,
             ReplCommand::Stat => objects::stat(self, first).await?,
-            // The remaining commands print their own output, as on the command line, and return no `Reply`.
+            // The remaining shell commands print their own output, as they do on the command line, and return no
+            // `Reply`.
             ReplCommand::Buckets => return buckets::list(self).await.map(|()| Next::Continue),
             ReplCommand::Mb => return buckets::make(self, first).await.map(|()| Next::Continue),
             ReplCommand::Rb => return buckets::remove(self, first).await.map(|()| Next::Continue),

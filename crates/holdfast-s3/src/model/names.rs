@@ -80,8 +80,8 @@ fn check_identity_name(kind: &str, name: &str) -> S3Result<()> {
 pub(crate) const USER_ID_PREFIX: &str = "AIDA";
 pub(crate) const ENTITY_ID_DIGITS: usize = 17;
 
-/// The id by which IAM knows a user, group or policy. An entity that is deleted and created again has another stamp,
-/// and so another id.
+/// The IAM id of a user, group or policy. `stamp` differs if the entity is deleted and created again, and so does the
+/// id.
 pub(crate) fn entity_id(prefix: &str, name: &str, stamp: u64) -> String {
     let digest = Sha256::new_with_prefix(stamp.to_le_bytes()).chain_update(name);
     [

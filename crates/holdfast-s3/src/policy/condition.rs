@@ -160,8 +160,8 @@ impl Condition {
                 missing_or("")
             }
             Fact::Write(fact) => match self.key.values(request) {
-                // For `Null`, accepts both readings of a value that may be implied, because an upload does not store
-                // whether its first request had the header.
+                // The operator `Null` treats a multipart upload's value as either missing or present if a default may
+                // have set it, because the upload does not store whether its first request had the header.
                 Values::One(Some(value))
                     if self.is_null() && request.continues_upload && fact.may_be_implied(&value) =>
                 {

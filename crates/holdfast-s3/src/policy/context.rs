@@ -26,10 +26,10 @@ pub(super) enum Values<'a> {
     Set(Vec<Cow<'a, str>>),
     /// Several values that all hold for the request. A `Deny` applies if one matches, and an `Allow` only if all do.
     Each(Vec<Reading<'a>>),
-    /// Several values with the same effect, any of which the upload's first request may have had. The one most
-    /// favourable to the client counts.
+    /// The values that a multipart upload's first request may have had, all with the same effect. A policy condition
+    /// uses the one most favourable to the client.
     AnyOf(Vec<Reading<'a>>),
-    /// The key's value is not known at this step, so the condition is no reason to refuse the request.
+    /// The condition key's value is not known for this request, so the condition is no reason to refuse it.
     Unknown,
 }
 

@@ -73,7 +73,7 @@ pub struct PolicyRequest<'a> {
     /// spaces. Empty if an operator created the key.
     pub makers: &'a str,
     pub user: Option<&'a str>,
-    /// The stamp that distinguishes the user from earlier, deleted users of the same name (rule I4).
+    /// A number that distinguishes the user from earlier, deleted users of the same name (rule I4).
     pub user_stamp: u64,
     pub role: Option<&'a str>,
     /// All roles of the client. A bucket's policy is evaluated once for each, with that role as `role`.
@@ -94,8 +94,8 @@ pub struct PolicyRequest<'a> {
     pub is_tls: bool,
     /// The connection's TLS version, `1.2` or `1.3`. `None` without TLS, and if a proxy has terminated it.
     pub tls_version: Option<&'a str>,
-    /// The facts about the request's signature. `None` for an unsigned request, the admin token, a session of the
-    /// console and a transfer grant.
+    /// What policy conditions can test of the signature. `None` for an unsigned request, the admin token, a console
+    /// session, and the token that authorises a direct transfer to a node.
     pub signature: Option<SignatureFacts>,
     /// The value of the header `x-amz-content-sha256`.
     pub content_sha256: Option<&'a str>,

@@ -57,8 +57,8 @@ impl Variable {
 const STEPS_MAX: usize = 100_000;
 /// The most matching steps that all policy evaluations of one request share, which take a few milliseconds.
 const REQUEST_STEPS_MAX: usize = 1_000_000;
-/// The steps that an evaluation still gets once its request has used up `REQUEST_STEPS_MAX`, so that one costly policy
-/// does not fail the usual ones.
+/// The pattern-matching steps that a policy evaluation still gets once its request has used up `REQUEST_STEPS_MAX`, so
+/// that one costly policy does not fail the usual ones.
 const STEPS_MIN: usize = 1_000;
 
 /// Counts the matching steps that the policy evaluations of one request have taken. A multi-delete is evaluated for

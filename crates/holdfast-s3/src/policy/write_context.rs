@@ -34,7 +34,7 @@ impl WriteFact {
         )
     }
 
-    /// Whether a write can have `value` for this condition key without stating it, as [`Values::Implied`].
+    /// Whether this condition key can get `value` from the default encryption, without a header in the write.
     pub(super) fn may_be_implied(self, value: &str) -> bool {
         self == Self::Encryption || (self == Self::KmsKey && value == KMS_KEY_DEFAULT)
     }
@@ -44,8 +44,8 @@ impl WriteFact {
             self,
             Self::LockMode | Self::LockUntil | Self::LockDays | Self::LegalHold
         );
-        // A later step of an upload is judged by the upload's stored headers, except for its lock: this crate cannot
-        // decode a stored lock, so the caller passes it as the request's own.
+        // Policies judge a part or completion by the multipart upload's stored headers, except for object lock: this
+        // crate cannot decode a stored lock, so the caller passes it as the request's own.
         if request.continues_upload && self.describes_object() && !(is_of_lock && request.lock.is_some()) {
             return request
                 .upload
@@ -123,8 +123,8 @@ impl WriteFact {
             Self::Grant(permission) => {
                 let acl = acl();
                 let grantees = grantees(&shared_grants(&acl), permission);
-                // The value is unknown if only the owners have the permission, because a stored ACL does not show
-                // whether its request named them.
+                // A condition on a grant header cannot be decided if only the owners have the permission, because a
+                // stored ACL does not show whether its request named them.
                 if grantees.is_empty() && acl.grants.iter().any(|(its, _)| *its == permission) {
                     Values::Unknown
                 } else {
@@ -216,8 +216,8 @@ fn each_or_missing<'a>(values: Vec<String>) -> Values<'a> {
     }
 }
 
-/// The readings of a condition key that the request does not state, although an equivalent request would: missing, and
-/// each of `values`.
+/// The values of a condition key that a request implies without stating it: it counts both as missing and as each of
+/// `values`.
 fn unstated<'a>(values: Vec<impl Into<Cow<'a, str>>>) -> Values<'a> {
     let meant = values.into_iter().map(|value| Some(value.into()));
     Values::Each(meant.chain([None]).collect())

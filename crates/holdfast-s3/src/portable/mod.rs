@@ -28,8 +28,8 @@ pub struct PortableVersion {
     pub key: String,
     /// The version id as clients see it. It is `null` without versioning.
     pub id: String,
-    /// An opaque stamp that distinguishes this write from the other writes of its key. Only the cluster that exported
-    /// it can interpret it.
+    /// An opaque id that distinguishes this write from the other writes of its key. Only the cluster that exported it
+    /// can interpret it.
     pub stamp: String,
     /// The version's Last-Modified, in Unix milliseconds.
     pub date_ms: u64,
@@ -80,10 +80,10 @@ pub struct PortablePart {
 pub struct VersionAddress {
     pub key: String,
     pub id: String,
-    /// The stamp of the wanted write, as in [`PortableVersion::stamp`]. Empty in a deletion.
+    /// The opaque id of the write whose body is wanted, as in [`PortableVersion::stamp`]. Empty in a deletion.
     #[serde(default)]
     pub stamp: String,
-    /// How many parts of the body the requester already has. It counts only while the version still has `stamp`.
+    /// How many parts of the body the requester already has. Ignored if the version was rewritten since `stamp`.
     #[serde(default)]
     pub parts_held: u16,
 }
@@ -114,8 +114,8 @@ pub enum VersionReceipt {
     NeedsBody {
         parts_held: u16,
     },
-    /// The receiver has a state of the key that was read later. The sender must read the key again, under a `read_ms`
-    /// above the one given here.
+    /// The replica already has a more recent snapshot of the key. The sender must read the key again, and send it with
+    /// a `read_ms` above the one given here.
     Outdated {
         read_ms: u64,
     },
@@ -132,8 +132,8 @@ pub enum VersionReceipt {
 /// The frame that ends every stream of versions, so that a truncated stream is detected.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StreamEnd {
-    /// In a listing: the stamps of the versions that their named KMS key does not decrypt, or whose key cannot be
-    /// looked up.
+    /// In a listing: the write ids (`stamp`) of the versions whose KMS key does not decrypt them, or cannot be looked
+    /// up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub erased: Vec<String>,
     /// The position at which the next page of a listing begins, or `None` after the last page.

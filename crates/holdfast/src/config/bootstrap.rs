@@ -172,7 +172,7 @@ pub fn check_reachable(
     if several && node_bind.ip().is_unspecified() && !has_name {
         return refuse("add --advertise HOST, the name or address at which they reach this node");
     }
-    // Checks the first seed only if it is an address, because the content of a seed file is not known yet.
+    // Tests the first seed for loopback only if it is given as an address, because a file of seeds is not read yet.
     let joins_elsewhere = matches!(bootstrap_mode, BootstrapMode::Join { seeds, .. } if seeds.first().is_some_and(|first| !is_loopback(first)));
     if joins_elsewhere && node_bind.ip().is_loopback() {
         return refuse(if has_name {

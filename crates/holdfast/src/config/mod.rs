@@ -217,7 +217,8 @@ impl Sources {
         }
     }
 
-    /// Replaces the directory at `index` with `data`, where a worker has located its node's files.
+    /// Sets the data directory at `index` to `data`, the path at which a disk's worker process has found its node's
+    /// files.
     pub fn with_directory(mut self, index: usize, data: &Path) -> Self {
         data.clone_into(&mut self.directories[index]);
         self

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize, Debug, Clone, Default, PartialEq, Eq)]
 pub struct Provisioning {
-    /// The dialect in which the clients of the other server write their policies.
+    /// The default policy dialect, AWS's or MinIO's: that which the clients of the replaced server write.
     pub default_dialect: Dialect,
     /// Whether a configured secret of the root key replaces the cluster's when it has changed since the last start.
     /// Does not apply if the cluster has other servers.
@@ -35,7 +35,7 @@ pub struct Provisioning {
     pub cors_allows_credentials: bool,
     /// Whether clients presumably cannot resolve the machine's name, even outside a container.
     pub has_private_host_name: bool,
-    /// The receipt for the volume that is being imported, or has been imported.
+    /// The file that records the completed import of a MinIO volume, if one is or was being imported.
     pub receipt: Option<ImportReceipt>,
     /// Lines for standard error and standard output, which tell scripts that the server is ready.
     pub ready_stderr: String,
@@ -56,9 +56,9 @@ pub struct PublicBucket {
 /// What becomes of the directory of a deleted bucket.
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BucketDirectories {
-    /// The deleted bucket's directory is removed if it is empty. A new directory creates the bucket again.
+    /// Deleting a bucket removes its directory on the volume, if empty. Recreating the directory recreates the bucket.
     Removed,
-    /// The deleted bucket's directory stays, as it may be another program's. No directory creates the bucket again.
+    /// Deleting a bucket keeps its directory, which may be another program's. The directory never recreates the bucket.
     Kept,
 }
 
@@ -71,7 +71,7 @@ pub struct DirectoryImport {
     pub leave_out: Vec<String>,
     pub ignores_room: bool,
     pub allows_deletions: bool,
-    /// The imported buckets that clients have been let into. `None`: no client has been served yet.
+    /// The buckets imported from MinIO that were opened to clients. `None` if no client has been served yet.
     pub served_buckets: Option<BTreeSet<String>>,
     /// The file that records `served_buckets`, one name a line.
     pub served_record: PathBuf,
@@ -88,6 +88,6 @@ pub struct ImportReceipt {
 }
 
 impl ImportReceipt {
-    /// The second line of an import's receipt if damaged files were not imported.
+    /// The second line of the file that records a completed import, if damaged files were not imported.
     pub const INCOMPLETE: &str = "incomplete";
 }

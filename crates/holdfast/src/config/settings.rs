@@ -536,7 +536,7 @@ impl NodeSettings {
         }
     }
 
-    /// Clears the settings that only a new node uses, to found or join a cluster.
+    /// Clears the settings for founding or joining a cluster, which only a new node uses.
     pub fn without_bootstrap(self) -> Self {
         Self {
             found: None,

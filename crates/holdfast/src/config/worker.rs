@@ -72,7 +72,7 @@ impl ServerConfig {
                 rest_bind: SocketAddr::new(self.rest_bind.ip(), rest_port),
                 rest_advertise,
             }),
-            // The launcher logs the warnings, once for all workers.
+            // A disk's worker process gets no configuration warnings, because its launcher logs them once for all.
             warnings: Vec::new(),
             ..self.clone()
         }

@@ -37,7 +37,7 @@ pub struct StartOrder {
 /// How a worker gets into the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum EntryMode {
-    /// The worker's directory holds a member already.
+    /// The data directory already belongs to a cluster member, so its worker neither founds nor joins.
     Member,
     /// The worker founds a cluster of `members` disks.
     Found { members: u32 },
@@ -74,7 +74,7 @@ pub enum Order {
     },
     /// Makes the worker record in the layout that its machine has several disks (rules K5, K6).
     DeclareDisks,
-    /// Asks for an [`Invitation`].
+    /// Asks a running worker for an [`Invitation`], with which this machine's empty disks join the cluster.
     Invite,
     Idle(Vec<IdleDisk>),
     Roster(Roster),
@@ -129,7 +129,7 @@ pub enum Report {
         name: String,
         page: String,
     },
-    /// The last message before the worker exits.
+    /// A worker process's last message to its launcher, which says why it exits.
     Ended(Ending),
 }
 

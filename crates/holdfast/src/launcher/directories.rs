@@ -281,8 +281,8 @@ fn own_cluster<'a>(directories: &[Directory<'a>]) -> Option<&'a str> {
     leaders.next().is_none().then_some(*cluster)
 }
 
-/// The error and advice if `cluster` does not fit the settings, unless it runs or has most of the directories. A disk
-/// from elsewhere may be the only member, on a new machine or before the other disks are mounted.
+/// The error and advice if the disks of `cluster` seem to come from another machine, unless they run or are the
+/// majority. A foreign disk may be the only member found, on a new machine or before the other disks are mounted.
 fn doubt_about(cluster: &str, directories: &[Directory], origin: &ExpectedOrigin) -> Option<(String, String)> {
     let is_member = |directory: &&Directory| directory.member().is_some_and(|(its, _)| its == cluster);
     let members = Vec::from_iter(directories.iter().filter(is_member));

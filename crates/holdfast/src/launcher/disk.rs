@@ -50,7 +50,7 @@ pub struct ManagedDisk {
     /// The directory's last inspection. `None` if there is none yet, or the last attempt hung.
     pub inspection: Option<Inspection>,
     pub has_begun_founding: bool,
-    /// The copy of the roster that this directory holds.
+    /// This directory's copy of the record of which member has served at which path.
     pub roster: Roster,
     /// Why the directory is idle. The fault stays set until a worker serves from it again.
     pub fault: Option<DiskFault>,
@@ -134,9 +134,9 @@ impl ManagedDisk {
         }
     }
 
-    /// Marks an empty replacement disk as waiting for admission, so that it does not show the former disk's fault.
+    /// Shows an empty replacement disk as waiting to join the cluster, instead of with the former disk's fault.
     pub fn note_swap(&mut self, roster: &Roster) {
-        // The roster also reveals a swap while the machine was off, which has left no fault.
+        // A disk swapped while the machine was off has left no fault, but its path is still recorded for a member.
         if self.fault.is_some() || roster.member(&self.label).is_some() {
             self.set_fault(DiskFault::not_admitted());
         }
@@ -220,7 +220,7 @@ impl ManagedDisk {
     pub fn set_fault(&mut self, mut fault: DiskFault) {
         const SHARED_CAUSE: &str =
             "if all disks report this, check the metadata device and swap none of them. Otherwise ";
-        // Returns early for an unchanged fault, whose advice must not get the prefix twice.
+        // Returns early if the disk's fault is unchanged, or its advice would get `SHARED_CAUSE` prepended twice.
         if self.fault.as_ref() == Some(&fault) {
             return;
         }
@@ -251,7 +251,7 @@ impl ManagedDisk {
         let fault = self.fault.as_ref()?;
         let removed = self.member().filter(|_| fault.cause == IdleCause::Removed);
         let member = removed.or_else(|| roster.member(&self.label));
-        // Names the inspected drive only if it holds the member: an empty mount point's drive must not be pulled.
+        // Reports the drive now at the path only if it holds the member, or the operator might pull the wrong drive.
         let is_present = self.member().is_some() && self.member() == member && fault.cause != IdleCause::NotMounted;
         let present = self.drive().filter(|_| is_present);
         Some(IdleDisk {

@@ -18,16 +18,16 @@ use serde::{Deserialize, Serialize};
 pub const CHOOSE_HISTORY: &str = "choose one: unmount the other's disks or leave them out of --data, and start the \
      server again. Nothing was changed, so you can first start each alone and copy what you need";
 
-/// The history to which a member's directory belongs.
+/// The take-overs that a data directory has seen, which show its side if the cluster has forked.
 #[derive(Serialize, Deserialize, Default, Debug, Clone, PartialEq, Eq)]
 pub struct DiskLineage {
     eras: Vec<u32>,
-    /// When the store was last written, in Unix milliseconds. Only read after a take-over.
+    /// When the store was last written, in Unix milliseconds. Set only if half of the disks have once taken over.
     last_write_ms: Option<u64>,
 }
 
 impl DiskLineage {
-    /// Reads a member's eras, given the layout `first` in which it began. Damage is left for its worker to report.
+    /// Reads the take-overs that a member has seen since its layout `first`. Damage is left for its worker to report.
     pub fn read(data: &Path, first: &Layout) -> Self {
         let eras = stored_eras(data, first).unwrap_or_default();
         let was_forced = eras.last() > Some(&LayoutStamp::FOUNDING.era);

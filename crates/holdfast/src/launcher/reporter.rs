@@ -134,7 +134,8 @@ impl<'a> NodeReporter<'a> {
             })),
             NodeProgress::Running(node) => {
                 self.early_heartbeat.abort();
-                // Reports the directory again: an empty one now holds a member, which affects the other verdicts.
+                // Reports the directory to the launcher again: if it has just become a member, others may be judged
+                // anew.
                 self.link.send(&inspection_report(&self.config.data));
                 self.link.send(&member_report(&node, Vec::new()));
                 tokio::spawn(report_layouts(
@@ -228,12 +229,12 @@ async fn report_layouts(link: Arc<LauncherLink>, node: RunningNode, data: PathBu
     let (mut layouts, mut before) = (node.layouts(), members());
     while layouts.changed().await.is_ok() {
         let now = members();
-        // A removed member reports nothing, because a report as leaving would keep a spare from replacing it.
+        // A removed member sends the launcher no report: listed as leaving, it could not be replaced by a spare.
         if now.contains(&node.node().0) {
             link.send(&member_report(&node, before.difference(&now).copied().collect()));
         }
         before = now;
-        // After a take-over, the launcher must compare other directories with the new era (rule T6).
+        // After a take-over, the launcher must check its other directories for a forked cluster again (rule T6).
         if node.layout().lists_eras() {
             let (link, data) = (Arc::clone(&link), data.clone());
             spawn_blocking(move || link.send(&inspection_report(&data)));

@@ -5,7 +5,7 @@
 
 use holdfast_status::host_disks::IdleCause;
 
-/// The launcher's ticks per disk timeout, which is a minute. A worker sends one heartbeat in each tick.
+/// How often the launcher's timer fires per disk timeout, which is a minute. Workers send heartbeats at that rate.
 pub const TICKS_PER_TIMEOUT: u32 = 12;
 const MINUTE: u64 = TICKS_PER_TIMEOUT as u64;
 const HOUR: u64 = 60 * MINUTE;
@@ -21,7 +21,7 @@ const LATE_AFTER: u64 = 3;
 pub enum Due {
     /// Kill the worker, which has been silent for the whole disk timeout.
     Kill,
-    /// Retry the idle directory.
+    /// Try again to start a worker process for a data directory that has none.
     Try,
 }
 
@@ -31,20 +31,20 @@ pub struct RestartPolicy {
     now: u64,
     disks: Vec<DiskHistory>,
     mounts: String,
-    /// Until this tick, idle directories are tried in every tick.
+    /// Until this value of the launcher's timer, directories without a worker are retried each time it fires.
     eager_until: u64,
 }
 
 #[derive(Clone, Default, Debug)]
 struct DiskHistory {
-    /// The tick of the last message from the directory's process, or `None` if it has no process.
+    /// The launcher's timer count at the last message from the directory's process. `None` if it has no process.
     heard_at: Option<u64>,
     retry_at: u64,
     /// Whether the directory's process runs a node, and does not only inspect the directory.
     is_started: bool,
-    /// The tick of the directory's last failure, even if that was forgiven.
+    /// The launcher's timer count at the disk's last failure, even one that does not count towards retiring it.
     failed_at: Option<u64>,
-    /// The ticks of the failures that count towards retiring the disk, oldest first.
+    /// The launcher's timer count at each recent failure, oldest first. Too many failures retire the disk for good.
     failures: Vec<u64>,
 }
 
@@ -58,19 +58,20 @@ impl RestartPolicy {
         }
     }
 
-    /// Ticks since the launcher started.
+    /// How often the launcher's periodic timer has fired since its start.
     pub const fn now(&self) -> u64 {
         self.now
     }
 
-    /// Retries idle directories for a minute if the mount table has changed. Once is too few: `chown` follows `mount`.
+    /// After a mount change, retries directories without a worker for a minute, because a `chown` may follow the
+    /// `mount`.
     pub fn note_mounts(&mut self, mounts: String) {
         if mounts != self.mounts {
             (self.mounts, self.eager_until) = (mounts, self.now + MINUTE);
         }
     }
 
-    /// Tries the idle directories in the next tick, because a new layout may admit a disk that waits.
+    /// Retries directories without a worker at the next timer event, because a new layout may admit a waiting disk.
     pub fn hurry(&mut self) {
         self.eager_until = self.eager_until.max(self.now + 1);
     }

@@ -1,5 +1,5 @@
-//! Remembers which member served at which path, so that a disk that is missing after a reboot is still
-//! named as its member, and an empty disk there can take that member's place.
+//! The roster: which member has served at which path of this machine. With it, a disk that is missing after a reboot is
+//! still named as its member, and an empty disk there can take that member's place.
 //!
 //! The launcher stores nothing. Each worker keeps a copy in its directory, and the newest copy wins.
 //!
@@ -14,21 +14,21 @@ use holdfast_terminal::input::secret_file::write_secret;
 use holdfast_text::text_file;
 use serde::{Deserialize, Serialize};
 
-/// The roster's file. It is in `identity/`, because older releases refuse unknown names in a data directory.
+/// The file that maps paths to members. It is in `identity/`, as older releases refuse unknown names beside that.
 const FILE: &str = "identity/disks.json";
-/// The size limit of the roster's file: enough for 255 long paths.
+/// The size limit of the file that maps paths to members: enough for 255 long paths.
 const FILE_BYTES_MAX: u64 = 2 << 20;
-/// The most removals that the roster keeps. A disk that it has forgotten hears of its removal from members (rule G4).
+/// The most removed members that a machine remembers. An older one learns of its removal from the cluster (rule G4).
 const REMOVED_MAX: usize = 1024;
 
 /// The members of this machine, by the absolute paths of their directories.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Roster {
-    /// A counter that rises with each change of the roster, so that the newest copy wins.
+    /// A counter that rises with each change of the map from paths to members, so that the newest copy wins.
     pub generation: u64,
     paths: BTreeMap<String, RosterEntry>,
-    /// Members whose removal a worker has seen, oldest first. Their stores are not opened again.
+    /// The members that were removed from the cluster, oldest first. The launcher never opens their stores again.
     removed: Vec<u64>,
     /// The drives of the members in `paths`, remembered because a dead drive no longer reports its serial number.
     drives: BTreeMap<u64, Drive>,
@@ -37,7 +37,7 @@ pub struct Roster {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct RosterEntry {
     member: u64,
-    /// The last member at this path that held data. It differs from `member` while that is a spare.
+    /// The last member at this path that held data. It differs from `member` while a spare waits here to replace it.
     last_serving: Option<u64>,
 }
 
@@ -51,7 +51,7 @@ pub enum DiskRole {
 }
 
 impl Roster {
-    /// Loads a directory's copy of the roster. A missing or damaged file yields an empty roster, the oldest possible.
+    /// Loads a directory's copy of the map from paths to members. A missing or damaged file counts as empty and oldest.
     pub fn load(data: &Path) -> Self {
         let text = text_file::read(&data.join(FILE), FILE_BYTES_MAX).ok();
         text.and_then(|text| serde_json::from_str(&text).ok())
@@ -82,7 +82,7 @@ impl Roster {
         Some(drive)
     }
 
-    /// Records the drive on which a member runs. Returns whether the roster has changed.
+    /// Records the physical drive on which a member runs. Returns whether that is news.
     pub fn record_drive(&mut self, member: u64, drive: Option<Drive>) -> bool {
         let before = self.drives.clone();
         (self.drives).retain(|id, _| *id != member && self.paths.values().any(|entry| entry.member == *id));
@@ -96,7 +96,7 @@ impl Roster {
         self.removed.contains(&member)
     }
 
-    /// Records that members were removed from the cluster. Returns whether the roster has changed.
+    /// Records that members were removed from the cluster. Returns whether any of them was not recorded yet.
     pub fn record_removals(&mut self, members: &[u64]) -> bool {
         let new: Vec<u64> = members.iter().copied().filter(|id| !self.is_removed(*id)).collect();
         self.removed.extend(&new);
@@ -105,10 +105,10 @@ impl Roster {
         !new.is_empty()
     }
 
-    /// Records that a member runs at a path. Returns whether the roster has changed.
+    /// Records that a member runs at a path. Returns whether anything has changed.
     pub fn record(&mut self, path: &str, member: u64, role: DiskRole) -> bool {
         let mut paths = self.paths.clone();
-        // If the member has moved to another mount point, swaps its entry with that of the member it displaces.
+        // If the member has moved to another mount point, the member recorded there is assigned its former path.
         if let Some((former_path, moved)) = self.paths.iter().find(|(_, entry)| entry.member == member)
             && former_path != path
         {
@@ -118,7 +118,7 @@ impl Roster {
             }
         }
         let inherited = paths.get(path).and_then(|entry| entry.last_serving);
-        // A member that runs needs no successor, wherever it ran before.
+        // No spare at a former path of this member may replace it, because it is running.
         for entry in paths.values_mut() {
             entry.last_serving = entry.last_serving.filter(|former| *former != member);
         }

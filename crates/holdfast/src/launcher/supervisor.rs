@@ -26,7 +26,7 @@ use crate::server::file_system::mounts;
 use crate::server::signals::{SignalRequest, Signals};
 use crate::server::{supervisor as systemd, welcome};
 
-/// How many ticks members wait for a slow directory's inspection, which might show a copy of one (rule K1).
+/// How many timer periods workers wait for a slow directory, which may prove to be a copy of their own (rule K1).
 const INSPECTION_TICKS: u64 = 2;
 /// How long workers may take to stop after the shutdown delay: 20 s for requests, 15 s to sync. systemd allows 40 s.
 const STOP_WITHIN: Duration = Duration::from_secs(37);
@@ -46,7 +46,7 @@ pub enum Conclusion {
 enum Phase {
     /// The directories are inspected for the first time.
     Inspecting,
-    /// No directory holds a member yet, and any failure ends the launcher.
+    /// The machine is founding a cluster: no directory holds a member yet, and any failure ends the launcher.
     Founding,
     Running,
     Stopping,
@@ -237,7 +237,7 @@ impl<'a> Supervisor<'a> {
                     self.ask_for_invitation();
                 }
             }
-            // Ignores the invitation of a disk from another machine, which would pass on its former host (rule K6).
+            // New disks never join through a disk moved from another machine, or they would get its host (rule K6).
             Report::Invitation(invitation) => {
                 if self.other_host(index).is_none() {
                     self.admit(&invitation);
@@ -381,7 +381,7 @@ impl<'a> Supervisor<'a> {
         }
         for index in waiting.iter().filter(|index| verdicts[**index] == DiskVerdict::Member) {
             let stored = &self.disks[*index].roster;
-            // Adopts the newest roster, except that of a disk that was moved here and describes another machine.
+            // Adopts the newest map from paths to members, unless it comes from a disk of another machine.
             if !self.has_had_member && stored.generation > self.roster.generation && self.other_host(*index).is_none() {
                 self.roster = stored.clone();
             }
@@ -390,7 +390,7 @@ impl<'a> Supervisor<'a> {
             let disk = &self.disks[index];
             match &verdicts[index] {
                 DiskVerdict::New => self.disks[index].note_swap(&self.roster),
-                // No repair brings a removed member back, so its disk gets no other advice.
+                // A removed member's disk is reported as removed whatever else is wrong, as no repair brings it back.
                 _ if disk.member().is_some_and(|id| self.roster.is_removed(id)) => {
                     self.end(index, Some(DiskFault::removed()));
                 }
@@ -461,7 +461,7 @@ impl<'a> Supervisor<'a> {
     fn admit(&mut self, invitation: &Invitation) {
         let verdicts = self.verdicts();
         for index in self.at_stage(WorkerStage::Inspected) {
-            // A disk that has begun to join may be a member already, needed for the majority that sets `takes_disks`.
+            // A disk that has begun to join need not wait for the multi-disk flag, whose majority may need that disk.
             let inspection = self.disks[index].inspection.as_ref();
             let has_begun = inspection.is_some_and(|found| found.content == DiskContent::Founding);
             match self.phase {

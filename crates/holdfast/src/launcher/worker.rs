@@ -29,7 +29,7 @@ use crate::server::signals::Signals;
 use crate::server::worker::{NodeProgress, Worker};
 use crate::server::{NodeOutcome, NodeSetup, logging, run_node, service};
 
-/// After this long an empty disk that is not admitted counts as idle, so that status shows it.
+/// An empty disk that could not join the cluster for this long is reported as out of service, so that status shows it.
 const ADMITTED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Runs a worker until its process exits. Returns only if no launcher has started this process.

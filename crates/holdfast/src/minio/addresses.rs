@@ -192,7 +192,7 @@ pub fn own_ports(settings: &mut NodeSettings, volumes: &VolumeSet) -> Result<(),
     if settings.node_bind.is_some() || expects_peers(settings) {
         return Ok(());
     }
-    // A member founded with `--data` on a network address keeps its port, as it cannot announce one on loopback.
+    // A member that began on a network address keeps its node port, as it cannot announce a move to loopback.
     let was_on_network = volumes.members().any(|member| !is_loopback(&member.node_address));
     settings.node_bind = Some(
         match former.filter(|port| was_on_network && !public.contains(&Some(*port))) {

@@ -14,7 +14,7 @@ use crate::minio::command_line::MinioArgs;
 use crate::minio::variables::{MinioVariables, is_on};
 use crate::minio::volumes::{VolumeContent, VolumeSet};
 
-/// The import's receipt. It is in `identity/`, because older releases refuse unknown names in a data directory.
+/// The file that records a completed import. It is in `identity/`, as older releases refuse unknown names beside that.
 const RECEIPT_FILE: &str = "identity/imported";
 const SERVED_FILE: &str = "identity/import-served";
 /// The time limit for estimating a volume's size. No port is open meanwhile, so a liveness probe would soon kill the
@@ -28,7 +28,7 @@ const AFTER_FAILURE: &str = "MinIO's files are unchanged. Remove the cause that 
      --leave-out into HOLDFAST_IMPORT_LEAVE_OUT, with commas between them, and their other flags into \
      HOLDFAST_IMPORT_FLAGS. Then start again, and the import continues";
 
-/// Where the import's receipt belongs. `None` unless there is one volume, with MinIO's data and a nested directory.
+/// Where a completed import is recorded. `None` unless the only volume has MinIO's data and the node uses `.holdfast`.
 pub fn receipt(volumes: &VolumeSet) -> Option<ImportReceipt> {
     let [volume] = &volumes.paths[..] else { return None };
     (volumes.contents[0].has_minio && volumes.is_nested()).then(|| ImportReceipt {
@@ -50,7 +50,7 @@ pub fn plan(
     };
     let (volume, shown) = (&volumes.paths[index], volumes.paths[index].display());
     let Some(receipt) = receipt(volumes) else {
-        // No import can be under way here, so MinIO's files count as foreign files next to a founded node (rule R7).
+        // These volumes allow no import, so an existing node starts, and does not serve MinIO's files (rule R7).
         let is_founded = |content: &VolumeContent| content.is_direct || content.is_nested;
         if volumes.contents.iter().filter(|one| one.has_minio).all(is_founded) {
             warnings.push(format!("{shown} holds MinIO's data. That is not served"));
@@ -104,7 +104,8 @@ pub fn plan(
         opened.require_stopped().map_err(refusal)?;
         require_words(&stored, &leave_out)?;
         adopt_settings(&stored, variables, warnings);
-        // This rough check of the space only avoids a useless founding. The import has the exact one, minus omissions.
+        // Roughly checks free space, to avoid founding a cluster in vain. The import checks exactly, minus what it
+        // skips.
         if !volumes.has_node() && leave_out.is_empty() && !ignores_room {
             check_room(volume, &opened.buckets().map_err(refusal)?.0)?;
         }
@@ -175,7 +176,7 @@ fn adopt_settings(stored: &StoredConfig, variables: &mut MinioVariables, warning
             variables.0.entry(name).or_insert_with(|| value.clone());
         }
     }
-    // Only warns of a stored region: the cluster stores none, so it would change once MinIO's files are deleted.
+    // MinIO's stored region is not adopted: the cluster stores none, so it would change once MinIO's files are deleted.
     let regions = ["MINIO_SITE_REGION", "MINIO_REGION", "MINIO_REGION_NAME"];
     if let Some(region) = regions.iter().find_map(|name| stored.variables.get(*name))
         && !regions.iter().any(|name| variables.0.contains_key(*name))

@@ -199,7 +199,7 @@ fn root_key(
     };
     let root = variables::root_key(id, secret, warnings);
     let root = root.ok_or_else(|| Failure::usage("the root user's name or password cannot be used", ROOT_RULES))?;
-    // One member with this root user is enough, because the launcher refuses the disks of other clusters.
+    // One member that knows `MINIO_ROOT_USER` is enough, because the launcher refuses the disks of other clusters.
     match volumes.members().next() {
         Some(member) if volumes.members().all(|member| member.root_id != root.id) => Err(Failure::usage(
             format!(
@@ -250,7 +250,8 @@ fn with_defaults(
 ) -> NodeSettings {
     let has_one_disk = volumes.paths.len() == 1;
     if !has_one_disk {
-        // Makes the bucket directories first buckets: only the first worker watches them, and others may serve sooner.
+        // Each worker creates the buckets for the volumes' directories at its start, as it may serve before the watcher
+        // runs.
         let names = volumes.contents.iter().flat_map(|content| &content.bucket_names);
         settings.first_buckets.get_or_insert_default().extend(names.cloned());
     }

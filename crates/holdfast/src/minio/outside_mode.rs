@@ -41,7 +41,8 @@ fn apply(
         warnings.push(format!("MinIO's variables are ignored: {ROOT_RULES}"));
         return None;
     };
-    // With such a root user, earlier releases ignored all variables. Honouring them now would move a node's ports.
+    // Earlier releases ignored MinIO's variables if the root user had unusual characters. Using them now would move
+    // ports.
     if !is_plain_key_id(&root.id) || root.secret.contains(char::is_whitespace) {
         let warning =
             "of MinIO's variables only the root user is used: for the others, name the directory as `server DIR`";
@@ -75,8 +76,8 @@ fn add_those_that_fit(
     warnings: &mut Vec<String>,
 ) {
     for (name, setting) in translated {
-        // Release 0.4.0 ignored all variables if one was invalid. The addresses stay ignored in that case, because an upgrade
-        // must not change the ports of a node.
+        // Release 0.4.0 ignored all of MinIO's variables if one was invalid. Its addresses stay ignored in that case,
+        // because an upgrade must not change the ports of a node.
         if setting.s3_bind.or(setting.rest_bind).is_some() {
             warnings.push(format!(
                 "{}, while one of MinIO's variables does not fit",

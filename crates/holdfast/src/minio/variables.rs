@@ -28,7 +28,7 @@ const IMAGE_ENV_FILE: &str = "config.env";
 pub const ROOT_RULES: &str = "MINIO_ROOT_USER needs 3 to 128 letters, digits, `-`, `_`, `.`, `@` and `+`, and \
      MINIO_ROOT_PASSWORD 8 to 1,024 characters on one line";
 
-/// The variables that have not been translated yet.
+/// The `MINIO_…` variables that have not been translated into Holdfast's settings yet.
 pub struct MinioVariables(pub BTreeMap<String, String>);
 
 impl MinioVariables {
@@ -89,8 +89,8 @@ impl MinioVariables {
         untrimmed
     }
 
-    /// Refuses the variables that Holdfast cannot honour. It returns those refusals that must stop only a founding, because
-    /// release 0.4.0 took these switches for off, and a cluster with data must still start.
+    /// Refuses the MinIO variables that Holdfast cannot honour. For values that release 0.4.0 read as "off", it returns
+    /// the errors instead: they stop only a new cluster, because one with data must still start.
     pub fn check(&self, untrimmed: &BTreeMap<String, String>) -> Result<Vec<Failure>, Failure> {
         let unclear = unclear_switches(&self.0).into_iter();
         let mut of_founding = Vec::from_iter(

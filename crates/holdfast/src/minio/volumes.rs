@@ -30,13 +30,13 @@ pub struct VolumeContent {
     pub has_minio: bool,
     /// The member on the volume. `None` also if its identity cannot be read, which the node reports later.
     pub member: Option<StoredMember>,
-    /// The directories that stand for buckets.
+    /// The volume's subdirectories from which buckets of the same names are created.
     pub bucket_names: Vec<String>,
     /// The name of a plain file in the volume's root. MinIO serves only directories, so no client misses such a file.
     pub stray_file: Option<String>,
     /// Why the volume is unfit for a new cluster, such as foreign files, as the end of a sentence about the volume.
     pub foreign: Option<String>,
-    /// The advice for `foreign`. `None` selects the default advice, which is for foreign files.
+    /// What to do about a volume that is unfit for a new cluster. `None` selects the advice about unknown files.
     pub advice: Option<&'static str>,
     pub file_system: Option<FileSystem>,
 }
@@ -78,7 +78,7 @@ impl VolumeContent {
         for entry in read_dir(volume)? {
             let entry = entry?;
             let (name, kind) = (entry.file_name().to_string_lossy().into_owned(), entry.file_type()?);
-            // A file `lock` is not foreign, because a failed start with `--data` leaves it behind.
+            // A file `lock` does not make the volume unfit, because a failed start with `--data` leaves it behind.
             if belongs_to_volume(&name) || name == MINIO_DIRECTORY || (name == "lock" && kind.is_file()) {
                 continue;
             }

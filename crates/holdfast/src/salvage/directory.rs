@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use holdfast_client::shell_quote::quote;
 use holdfast_terminal::failure::{Exit, Failure};
 
-/// A data directory is looked for this many levels below a mount point, as in `var/lib/holdfast/d1`.
+/// How many levels below a mount point `salvage` searches for a data directory, as in `var/lib/holdfast/d1`.
 const DEPTH_MAX: u32 = 4;
 
 /// The most entries searched on each level below a path, which may be the root of a large file system.

@@ -55,7 +55,7 @@ pub(super) fn run(data: &Path, to: Option<&Path>, is_last_copy: bool, json: bool
         Failure::new(error.to_string(), advice).changes(Changes::Unknown)
     })?;
     if let Some(new) = to {
-        // The identity comes last, so that no server takes an unfinished copy for this node.
+        // Copies the node's keys and certificate last, so that no server can start on an unfinished copy.
         let copied = copy_identity(data, new);
         copied.map_err(|error| Failure::io(format!("the identity cannot be copied to {}", new.display()), &error))?;
         give_to_owner(new, data)?;

@@ -39,7 +39,7 @@ pub(super) struct MendReport {
     lost_periods: Vec<Period>,
     /// Whether rows may be lost, so that deleted objects and revoked keys may have returned.
     may_be_outdated: bool,
-    /// Where the damaged rows are kept.
+    /// The directory in which `salvage` has kept the store's damaged metadata files.
     aside: Option<String>,
     /// The report files of earlier salvages that found losses, which the mended store no longer reveals.
     earlier_reports: Vec<String>,
@@ -202,7 +202,8 @@ impl Period {
         };
         let time_ms = |row: &Option<_>| row.as_deref().and_then(written_ms);
         let from_ms = time_ms(before).map(|ms| ms.saturating_sub(TICKS_AHEAD_MS));
-        // Drops an end that lies before the start: a change of tags or of a lock rewrites a record with its old time.
+        // Drops an end of the loss period that precedes its start: a tag or lock change rewrites a record with its old
+        // time.
         let to_ms = time_ms(after).filter(|ms| Some(*ms) >= from_ms);
         Some(Self {
             from: from_ms.map(iso_date),

@@ -62,7 +62,8 @@ pub async fn bootstrap(
             secret_file,
             seeds,
         } => {
-            // A worker never rejoins an existing cluster here, because its siblings register with this founding.
+            // A disk's worker does not look for a cluster to rejoin, because the machine's other workers join this
+            // founding.
             let returning = seeds.clone().zip(secret_file.clone()).filter(|_| worker.is_none());
             let returning = returning.map(|(seeds, secret_file)| JoinConfig {
                 data: data.clone(),
@@ -142,7 +143,7 @@ pub fn check_no_store(config: &ServerConfig) -> Result<(), Failure> {
             config.disk_lost == Some(LostDiskAction::GiveUp)
         }
         BootstrapMode::Found { .. } => false,
-        // A joining node is allowed here, because joining checks for a store itself.
+        // A node that joins may have a store without an identity here, because joining makes that check itself.
         BootstrapMode::Join { .. } => true,
     };
     if is_allowed || !holdfast_store::store_exists(&config.data.join("store")) {
@@ -231,8 +232,8 @@ fn describe(config: &ServerConfig, disk_bytes: u64) -> NodeDescription {
     }
 }
 
-/// Whether the disks of this machine are all the members of the new cluster. Only then is it coded from the start,
-/// because a cluster of several machines reads coded chunks over the network, and not at all in a minority.
+/// Whether this machine's disks are the only members of the new cluster. Only then is it erasure-coded from the start:
+/// several machines would read fragments over the network, and a minority of them could not read at all.
 fn is_one_machine(config: &ServerConfig) -> bool {
     let disks = config.directories.len();
     config.worker.is_some()

@@ -320,7 +320,8 @@ fn runtime_config(
             cache_bytes: limits.store.cache_bytes,
             table_files_max: limits.store.table_files_max,
             operation_time_max: Some(config.disk_timeout),
-            // A one-disk node tolerates bad sectors: it would only restart, and may hold other objects' only copy.
+            // A one-disk node keeps running after read errors: it would only restart, and may hold some objects' only
+            // copy.
             tolerates_failed_reads: worker.is_none(),
             // A file system that was mounted again has lost its unsynced writes, although the kernel is the same (rule D2).
             distrusts_page_cache: true,
@@ -350,7 +351,7 @@ fn runtime_config(
 /// Looks for the other members until a majority is connected.
 async fn search_members(node: RunningNode, seeds: Option<Seeds>) {
     while let Err(why) = node.search_members(seeds.as_ref(), MAJORITY_WITHIN).await {
-        // Skips the network advice for half of one machine's disks, because the launcher logs the missing ones.
+        // Logs no network advice if half of one machine's disks are missing, because the launcher reports those.
         if node.half().is_some() {
             continue;
         }

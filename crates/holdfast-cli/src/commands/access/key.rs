@@ -192,7 +192,7 @@ async fn create(
     let differs = |chosen: &Option<String>, stored: &String| chosen.as_ref().is_some_and(|chosen| chosen != stored);
     let ignores_choice = differs(&new.access_key_id, &created.key.access_key_id)
         || differs(&new.secret_access_key, &created.secret_access_key);
-    // Compares the user only if one was named, because a user need not name itself to get a key of its own.
+    // Checks the new key's user only if the request named one: a user that creates its own key need not name itself.
     let ignores_user = new.user.is_some() && created.key.user != new.user;
     // Deletes the key again if an older server has ignored the limits, so that its secret is never handed out.
     if (is_limited && created.key.policy.is_none()) || ignores_user || ignores_choice {

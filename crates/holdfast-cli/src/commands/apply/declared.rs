@@ -78,7 +78,8 @@ impl EntryReader<'_> {
                 found.push(Mistake::new(section, name, spelling, wrong));
             }
         }
-        // Null limits are refused: `rights` replaces the whole policy, so a limit that is left out would be lifted.
+        // Refuses null in `buckets`, `prefix` or `until`: `rights` replaces the whole policy, so null would lift a
+        // limit.
         if !given["rights"].is_null() && given["rights"] != "all" {
             let limits = short_forms::limits_of(section)
                 .iter()

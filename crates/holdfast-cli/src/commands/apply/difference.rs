@@ -27,7 +27,7 @@ pub enum EntryAction {
     Change,
     Delete,
     Unchanged,
-    /// The cluster has the entry, the file does not, and the entry stays.
+    /// A bucket, key or other entry that only the cluster has, and that `apply` does not delete.
     NotInFile,
 }
 
@@ -40,13 +40,13 @@ pub struct EntryDifference {
     pub old: EntryFields,
     /// The entry's fields after the change.
     pub new: EntryFields,
-    /// The fields that only pruning would reset.
+    /// The fields that the cluster has set and the file omits, which only `--prune` would reset.
     pub not_in_file: Vec<&'static str>,
-    /// Why the entry is not pruned.
+    /// Why `apply --prune` keeps this entry although the file omits it.
     pub kept_because: Option<String>,
     /// The secret fields whose environment variable is not set, each with the phrase that names the variable.
     pub unset: BTreeMap<&'static str, String>,
-    /// The owner of each bucket that the entry declares or reaches, unless the file names that owner.
+    /// The owner of each bucket that this entry declares or gets rights in, unless the applied file names that owner.
     pub unnamed_owners: BTreeMap<String, String>,
     /// The policies and groups that the entry gains or loses. `identities::relate` fills this and `new_operators`.
     pub references: Vec<ChangedReference>,
@@ -56,7 +56,7 @@ pub struct EntryDifference {
 
 /// A named policy or a group that a user, group or role gains or loses.
 pub struct ChangedReference {
-    /// `Policies` or `Groups`. The entry lists the reference in the field that is named after this section.
+    /// Whether a policy or a group is referred to. The referring entry lists it in the field `policies` or `groups`.
     pub section: Section,
     pub name: String,
     pub is_added: bool,
@@ -182,7 +182,7 @@ fn declares_identities(declared: &Sections) -> bool {
 pub fn afterwards<'a, T: TableFields>(changes: &'a [EntryDifference], live: &'a LiveState) -> BTreeMap<&'a str, &'a T> {
     let mut all = BTreeMap::from_iter(entries(&live.sections));
     let of_section = || changes.iter().filter(|entry| entry.section == T::SECTION);
-    // Deletions are applied first, because a new key's name may be the id of a pruned key.
+    // Removes deleted entries first, because a new access key's name may be the id of a key that `--prune` deletes.
     for entry in of_section().filter(|entry| entry.action == EntryAction::Delete) {
         all.remove(entry.name.as_str());
     }
@@ -348,7 +348,7 @@ fn compare_entry(
         // An existing key keeps its name: the API cannot rename a key, and the name is only a label.
         (EntryFields::Keys(wanted), EntryFields::Keys(old)) if live.is_some() => wanted.name.clone_from(&old.name),
         (EntryFields::Keys(wanted), _) => imply!(named, wanted.name = Some(name.to_owned())),
-        // `rights` stands for a policy in AWS's dialect, also if it replaces one in MinIO's.
+        // The shorthand `rights` expands to a policy in AWS's dialect, even if the old policy was in MinIO's.
         (EntryFields::Policies(wanted), EntryFields::Policies(old))
             if wanted.policy != old.policy && scope_of(&wanted.policy).is_some() =>
         {
@@ -407,7 +407,7 @@ fn imply_in_bucket(name: &str, wanted: &mut BucketFields, named: &mut BTreeSet<&
         imply!(named, wanted.read_quorum = Some(wanted.majority()));
         imply!(named, wanted.write_quorum = Some(wanted.majority()));
     }
-    // A named `public` means `public = false`, because its other values were expanded to a policy.
+    // `public` remains among the file's fields only if it is false: its other values were expanded to a policy.
     let is_private = named.contains("public");
     if is_private && is_public_policy(name, &old.policy) {
         imply!(named, wanted.policy = Value::Null);

@@ -66,7 +66,7 @@ struct Execution<'a> {
 
 struct ExecutionProgress {
     out: Printer,
-    /// In how many more phases each unfinished entry has steps.
+    /// For each unfinished bucket, key or other entry: how many more phases of `apply` have requests for it.
     phases_left: BTreeMap<EntryId, usize>,
     begun: BTreeMap<EntryId, String>,
     /// The ids that the cluster has chosen for new keys.

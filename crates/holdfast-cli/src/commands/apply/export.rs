@@ -114,7 +114,7 @@ fn written_fields(
     let is_off = (section.fields().iter()).any(|field| field.is(FieldRule::Switch) && fields.get(field).is_null());
     for field in section.fields() {
         let value = &fields.get(field);
-        // A `Kept` field is written even at its default: pruning skips it, so `--check` would miss its drift.
+        // Exports a field that `--prune` never resets even at its default, or `apply --check` would miss its drift.
         let is_kept = field.is(FieldRule::Kept) && !field.kind.is_secret();
         let is_left_out = field.is(FieldRule::Unexported)
             || (field.is(FieldRule::Identities) && live.lacks_identities)

@@ -82,11 +82,11 @@ pub enum FieldRule {
     Operator,
     /// The field is set through a change of the cluster's layout.
     Layout,
-    /// Only a server with groups and named policies knows the field.
+    /// The field exists only on servers whose release has groups and named policies.
     Identities,
     /// While this field is off, the other fields of its entry have no meaning.
     Switch,
-    /// The field defaults to the name of its table, and is not shown while it equals that.
+    /// The field defaults to its entry's name in the file, and is not shown while it equals that name.
     Title,
     /// `export` never writes the field.
     Unexported,

@@ -120,7 +120,7 @@ impl LiveReader<'_> {
     fn needs_users(&self) -> bool {
         let mut keys = self.declared.into_iter().flat_map(entries::<KeyFields>);
         [Section::Users, Section::Groups, Section::Policies].into_iter().any(|section| self.wants(section))
-            // Only the key of a shared user may have the user's name as its id.
+            // An access key's id may equal its user's name only if that user is no tenant, which the user list shows.
             || keys.any(|(_, key)| key.id.is_some() && key.id == key.user)
     }
 
@@ -332,7 +332,7 @@ impl LiveReader<'_> {
         let tags = tags["TagSet"].as_array().into_iter().flatten();
         let tags = tags.filter_map(|tag| Some((tag["Key"].as_str()?.to_owned(), tag["Value"].clone())));
         let ([expire, keep_versions, abort_uploads], lifecycle) = split_lifecycle(&document(LIFECYCLE));
-        // A replica's versioning is ignored, because its origin controls that setting.
+        // Ignores the versioning of a replica bucket, because the bucket that it replicates controls that setting.
         let versions = if bucket.replica {
             VersioningJson::default()
         } else {

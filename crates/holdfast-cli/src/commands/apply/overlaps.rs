@@ -68,8 +68,8 @@ fn restricts_role(old: &RoleFields, new: &RoleFields) -> bool {
     old.policy != new.policy || old.policies != new.policies || old.trust.iter().any(|who| !new.trust.contains(who))
 }
 
-/// Whether a key is created, enabled, widened or moved to another user, or a user is enabled. Roles change after these
-/// steps, so such a client could assume a role with its old rights.
+/// Whether the change creates, enables or widens an access key, moves it to another user, or enables a user. `apply`
+/// changes roles later, so such a client could meanwhile assume a role that still has its old rights.
 fn admits_client(entry: &EntryDifference) -> bool {
     match (entry.sides(), entry.action) {
         (EntrySides::Keys(_, new), EntryAction::Create) => !new.disabled,

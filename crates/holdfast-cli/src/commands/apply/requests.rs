@@ -1,4 +1,4 @@
-//! Sends the request of one step.
+//! Turns each change that `apply` has planned into its REST request, and sends it.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -21,7 +21,7 @@ use super::steps::ChangeStep;
 use super::tables::{BucketFields, EntrySides, IdentityGrants, KeyFields, Section};
 use crate::commands::buckets::versioning;
 
-/// The parts of a step's response that `apply` prints: warnings, and the credentials of a new key.
+/// What `apply` prints of the response to one of its requests: warnings, and the credentials of a new key.
 #[derive(Default)]
 pub struct StepOutcome {
     pub warnings: Vec<String>,
@@ -44,7 +44,7 @@ fn rights(policy: &Value) -> KeyRights {
     }
 }
 
-/// Sends the request of one step. `name` is the entry's name in the cluster, which for an access key is its id.
+/// Sends one planned request of `apply`. `name` is the entry's name in the cluster, which for an access key is its id.
 pub async fn send(
     rest: &RestClient,
     entry: &EntryDifference,
@@ -92,7 +92,7 @@ pub async fn send(
             named.dialect.clone_from(dialect);
             named.description = changed(&old.description, &new.description).map(Option::unwrap_or_default);
             let policies = rest.set_policy(name, &named).await?.into_typed().policies;
-            // Warnings about an interim policy are dropped, since they would name statements that the file lacks.
+            // Drops warnings about a temporary policy of `apply`, since they would name statements that the file lacks.
             if *policy == new.policy {
                 outcome.warnings = policies.into_iter().flat_map(|policy| policy.warnings).collect();
             }
@@ -127,7 +127,7 @@ async fn create_key(rest: &RestClient, new: &KeyFields, policy: &Value) -> Resul
         disabled: new.disabled,
         ..NewKey::default()
     };
-    // A key named after its shared user may reuse a deleted id, because a recreated user needs that key again.
+    // A key whose id is its user's name may reuse a deleted id, because a recreated user needs that key again.
     if new.user.is_some() && new.id == new.user {
         return Ok(rest.create_key_reusing_id(&key).await?.into_typed());
     }
@@ -158,7 +158,7 @@ async fn create_identity(rest: &RestClient, entry: &EntryDifference) -> Result<V
     Ok(rest.create_user(name, &user).await?.into_typed().warnings)
 }
 
-/// Sends the values of `next` for the fields and the inline policies that the file changes.
+/// Sets a user's or group's rights to `next`, but only in the fields and inline policies that the file changes.
 async fn change_grants(
     rest: &RestClient,
     entry: &EntryDifference,

@@ -72,7 +72,7 @@ pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&
     Ok(())
 }
 
-/// The fields that narrow `rights`. `until` is one only for keys, because a role has it as a field of its own.
+/// The fields that restrict the policy shorthand `rights`. For a role, `until` is instead a setting of its own.
 pub const fn limits_of(section: Section) -> &'static [&'static str] {
     match section {
         Section::Keys => &["buckets", "prefix", "until"],

@@ -39,13 +39,13 @@ pub struct Entry {
     pub named: BTreeSet<&'static str>,
     /// The file's secret fields whose environment variable is not set, each with the phrase that names the variable.
     pub unset: BTreeMap<&'static str, String>,
-    /// In a file: the fields that are written as null.
+    /// The fields that the applied file sets to null. Empty for an entry that was read from the cluster.
     pub nulls: Vec<&'static str>,
-    /// In a cluster: the fields that a policy hides from this client.
+    /// The fields that a policy forbids this client to read from the cluster. Empty for an entry of a file.
     pub denied: Vec<&'static str>,
     /// In a cluster: why `--prune` must keep the entry.
     pub kept_because: Option<String>,
-    /// In a cluster: the comment that an export writes into the entry's table.
+    /// The comment that `holdfast export` writes with this entry. Set only for an entry read from the cluster.
     pub comment: Option<String>,
 }
 

@@ -39,7 +39,7 @@ use super::values::tag_set;
 /// How many buckets a user without a limit may own.
 const USER_BUCKETS_DEFAULT: u64 = 1_000;
 
-/// One request. The values that a step does not carry come from the entry's new fields.
+/// One REST request that `apply` plans. Values that it does not carry come from the new fields of its entry.
 #[derive(PartialEq, Debug)]
 pub enum ChangeStep {
     /// Creates or replaces an entry whose fields are all sent in one request.
@@ -70,16 +70,16 @@ pub enum ChangeStep {
     UnsignedWrites(bool),
 }
 
-/// The steps of one entry, split into those of an early phase and those of a late one.
+/// The requests that `apply` sends for one key, user or policy: those of an early phase, and those of a late one.
 type SplitSteps = (Vec<ChangeStep>, Vec<ChangeStep>);
 
-/// The steps of one entry in one phase, in their order.
+/// The requests, in order, that one phase of `apply` sends for one bucket, key or other entry.
 pub struct EntrySteps<'a> {
     pub entry: &'a EntryDifference,
     pub steps: Vec<ChangeStep>,
 }
 
-/// Groups all steps into ordered phases, each of independent entries. Layout changes are not among the steps.
+/// Groups the requests of `apply`, except layout changes, into phases within which entries may change concurrently.
 pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
     let waits =
         (all.iter()).any(|entry| changes_bucket_access(entry) || changes_mixed_reference(entry) || changes_role(entry));
@@ -112,7 +112,7 @@ pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
     ];
     let changes_rights = |entry: &&EntryDifference| entry.has_work() && rights.contains(&entry.section);
     let policy_waits = waits || all.iter().filter(changes_rights).count() > 1;
-    // A provider's groups get a named policy as soon as it exists, so a new one must allow nothing at first.
+    // An OpenID provider's groups get a policy of their name at once, so a new policy must allow nothing at first.
     let providers = all.iter().filter(|entry| entry.has_work());
     let new_policy_waits =
         waits || (providers.filter_map(|it| ProviderFields::of(&it.old))).any(|old| old.groups_name_policies);
@@ -188,10 +188,10 @@ pub fn changes_role(entry: &EntryDifference) -> bool {
     role.is_some_and(|(old, new)| old.trust != new.trust || old.policy != new.policy || old.policies != new.policies)
 }
 
-/// The names that the steps of buckets and users refer to. The cluster refuses such a step if no key or user has the name.
+/// The names of keys and users that changes of buckets and users refer to, and that must therefore exist first.
 pub struct NeededNames<'a> {
-    /// The new owners, policies and ACLs of buckets, as one text in which names are searched. After a false match, the key
-    /// is created early, and the preview warns if that can give it more rights.
+    /// The new owners, policies and ACLs of buckets, joined into one text that is searched for key ids and user names.
+    /// A false match only creates a key early, and the preview warns if that can give it more rights.
     of_buckets: String,
     changed_users: BTreeSet<&'a str>,
     /// The users that exist without any new key.
@@ -221,7 +221,7 @@ impl<'a> NeededNames<'a> {
         }
     }
 
-    /// Whether a new key must exist before the buckets change, because they name it or the tenant that it implies.
+    /// Whether a new access key must exist early, because other changes name it or the tenant that it creates.
     pub fn include(&self, key: &KeyFields) -> bool {
         let tenant = key.user.as_deref().filter(|it| !self.existing_users.contains(it));
         tenant.is_some_and(|it| self.changed_users.contains(it))
@@ -229,14 +229,14 @@ impl<'a> NeededNames<'a> {
     }
 }
 
-/// A key's steps before and after the buckets change. With `waits`, the key gains rights only in the later ones.
+/// The requests for an access key before and after the buckets change. With `waits`, it gains rights only afterwards.
 fn key_steps(action: EntryAction, old: &KeyFields, new: &KeyFields, waits: bool, needed: &NeededNames) -> SplitSteps {
     let (mut before, mut after) = SplitSteps::default();
     let (create, last) = (ChangeStep::CreateKey, ChangeStep::Policy(new.policy.clone()));
     match action {
-        // The key is created early, because buckets may name it, but denies everything until they have changed.
+        // Creates the access key early, as buckets may name it, but with a deny-all policy until they have changed.
         EntryAction::Create if waits && !new.policy.is_null() => return (vec![create(deny_all())], vec![last]),
-        // A key without a policy is created late, because a second run would not remove an interim policy.
+        // Creates a key without a policy late, as a rerun after an interruption would not remove a temporary policy.
         EntryAction::Create if waits && !needed.include(new) => return (before, vec![create(Value::Null)]),
         EntryAction::Create => return (vec![create(new.policy.clone())], after),
         EntryAction::Delete => return (vec![ChangeStep::Enabled(false)], after),
@@ -267,7 +267,7 @@ fn interim_limit(old: &Value, new: &Value) -> Value {
     }
 }
 
-/// A named policy's steps before and after all other rights change. With `waits`, only the later ones widen it.
+/// The requests for a named policy before and after all other rights change. With `waits`, it widens only afterwards.
 fn policy_steps(action: EntryAction, old: &PolicyFields, new: &PolicyFields, waits: bool) -> SplitSteps {
     let step = |policy: Value| ChangeStep::NamedPolicy(policy, new.dialect.clone());
     let last = vec![step(new.policy.clone())];
@@ -275,7 +275,7 @@ fn policy_steps(action: EntryAction, old: &PolicyFields, new: &PolicyFields, wai
         EntryAction::Delete => return SplitSteps::default(),
         _ if !waits => return (last, Vec::new()),
         EntryAction::Create => interim_named_policy(&old.policy, &new.policy),
-        // A change of dialect alone gets no interim policy: the file may lack the text that a second run must restore.
+        // If only the dialect changes, sets no temporary policy: the file may lack the text that a rerun must restore.
         _ if old.policy == new.policy && old.dialect != new.dialect => return (Vec::new(), last),
         // One policy cannot mix two dialects, so a change of dialect goes through a policy that only denies.
         _ if old.dialect != new.dialect => {
@@ -314,7 +314,7 @@ pub(super) fn between_dialects(old: &PolicyFields) -> Value {
     json!({ "Version": "2012-10-17", "Statement": kept })
 }
 
-/// The steps that create a new user or group.
+/// The requests with which `apply` creates a user or group.
 fn creation_steps(holder: &EntryDifference) -> Vec<ChangeStep> {
     if holder.action != EntryAction::Create {
         return Vec::new();
@@ -327,9 +327,9 @@ fn creation_steps(holder: &EntryDifference) -> Vec<ChangeStep> {
     steps
 }
 
-/// The step of an existing user or group in one of four stages. Stage 0 only takes rights away. Stage 1 adds the
-/// policies and groups that deny something but also allow something, and stage 2 removes such ones. Only then stage 3 adds
-/// the other rights and lifts the old denials, so a `Deny` that moves between a user and its group always holds.
+/// The request that changes an existing user's or group's rights in one of four stages. Stage 0 only takes rights away.
+/// Stage 1 attaches policies and groups that both deny and allow, and stage 2 detaches such ones. Only stage 3 adds the
+/// other rights and lifts old denials, so a `Deny` that moves between a user and its group always holds.
 fn grants_steps(holder: &EntryDifference, stage: usize) -> Vec<ChangeStep> {
     let (old, new) = (holder.old.grants(), holder.new.grants());
     if holder.action != EntryAction::Change || old == new {
@@ -368,8 +368,8 @@ fn grants_steps(holder: &EntryDifference, stage: usize) -> Vec<ChangeStep> {
     Vec::from_iter((states[stage] != *next).then(|| ChangeStep::Grants(next.clone())))
 }
 
-/// A user's steps before and after the buckets change. A lower limit on buckets is set afterwards, because it could
-/// keep the user from getting its declared buckets.
+/// The requests for a user's limits before and after the buckets change. A lower limit on buckets is set afterwards,
+/// because it could keep the user from getting its declared buckets.
 fn user_steps(old: &UserFields, new: &UserFields) -> SplitSteps {
     let is_lower = new.max_buckets.unwrap_or(USER_BUCKETS_DEFAULT) < old.max_buckets.unwrap_or(USER_BUCKETS_DEFAULT);
     let interim = if is_lower { old.max_buckets } else { new.max_buckets };
@@ -383,7 +383,7 @@ fn user_steps(old: &UserFields, new: &UserFields) -> SplitSteps {
 
 fn bucket_steps(bucket: &EntryDifference, old: &BucketFields, new: &BucketFields) -> Vec<ChangeStep> {
     let BucketFields {
-        // Copies, code, quorums and mode need no step here: `CreateBucket` and the layout change carry them.
+        // Copies, erasure code, quorums and mode need no request here: `CreateBucket` or a layout change sets them.
         copies: _,
         erasure: _,
         read_quorum: _,
@@ -392,7 +392,7 @@ fn bucket_steps(bucket: &EntryDifference, old: &BucketFields, new: &BucketFields
         conflict: _,
         sloppy: _,
         replica: _,
-        // The fields from `quota` to `logging` are compared through `documents`.
+        // The fields from `quota` to `logging` are compared as S3 configuration documents, by `documents`.
         quota: _,
         quota_objects: _,
         encryption: _,
@@ -407,7 +407,7 @@ fn bucket_steps(bucket: &EntryDifference, old: &BucketFields, new: &BucketFields
         notification: _,
         replication: _,
         logging: _,
-        // Ownership, versioning and access are compared by the steps below.
+        // The rest of this function compares the bucket's ownership, versioning and access rights.
         owner,
         versioning,
         object_lock,
@@ -495,7 +495,7 @@ pub fn changed_configurations(old: &BucketFields, new: &BucketFields) -> Vec<(&'
         .collect()
 }
 
-/// The switches of the public access block that would refuse the bucket's new policy or ACL.
+/// The public access block settings, such as `BlockPublicAcls`, that would refuse the bucket's new policy or ACL.
 pub fn switches_in_the_way(name: &str, old: &BucketFields, new: &BucketFields) -> Vec<&'static str> {
     let opens_acl = old.acl != new.acl && is_public_acl(&new.acl);
     let opens_policy = old.policy != new.policy && is_public_policy(name, &new.policy);
@@ -506,7 +506,7 @@ pub fn switches_in_the_way(name: &str, old: &BucketFields, new: &BucketFields) -
         .collect()
 }
 
-/// The public access block while a bucket changes: all old and new switches, except those that would refuse a step.
+/// The public access block while `apply` changes a bucket: old and new settings, minus those that refuse the change.
 fn interim_block(name: &str, old: &BucketFields, new: &BucketFields) -> Vec<String> {
     let either = || old.block_public_access.iter().chain(&new.block_public_access);
     let in_the_way = switches_in_the_way(name, old, new);

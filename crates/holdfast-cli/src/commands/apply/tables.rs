@@ -94,7 +94,7 @@ tables! {
     Keys("keys") => KeyFields {
         id: Option<String> = Kind::KeyId, Fixed;
         name: Option<String> = Kind::Label, Fixed | Title;
-        // An export names no variable for the secret, so another cluster draws a new one.
+        // `holdfast export` omits an access key's secret, so a cluster that applies the file generates a new one.
         secret: SecretField = Kind::Secret, Kept | Unexported;
         user: Option<String> = Kind::User, Kept;
         rights = Kind::ShortForm, Kept;

@@ -95,7 +95,7 @@ pub async fn make_public(
 ) -> Result<RestAnswer<BucketPolicyJson>, Failure> {
     let policy = public_read(name, prefix).map_err(|error| Failure::usage(error.message, "correct --prefix"))?;
     let before = rest.bucket_policy(name).await?;
-    // Not even --yes replaces another policy, which may hold a `Deny`.
+    // `--public` never replaces a different bucket policy, even with --yes, because that may hold a `Deny`.
     if before
         .policy
         .as_deref()

@@ -79,7 +79,7 @@ impl VersioningArgs {
                 ));
             }
             _ if after.object_lock => VersioningState::Enabled,
-            // An unversioned bucket stays so: suspending would change it for good, and there is nothing to suspend.
+            // Ignores a request to suspend versioning that was never on, because the bucket could never return to off.
             Some(VersioningState::Suspended) if before.versioning == VersioningState::Off => VersioningState::Off,
             state => state.unwrap_or(before.versioning),
         };

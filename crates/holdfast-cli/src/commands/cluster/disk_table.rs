@@ -75,7 +75,7 @@ pub(super) fn disk_table(cluster: &ClusterJson, drives: &BTreeMap<String, Drive>
             _ if up == disks.len() => "up".to_owned(),
             _ => format!("{up} up"),
         };
-        // A dead disk and the new one at its path count once.
+        // A dead disk and its replacement at the same path count as one of the host's disks.
         let is_swap = |pair: &&[DiskRow<'_>]| pair[0].path() != "-" && pair[0].path() == pair[1].path();
         let count = disks.len() - disks.windows(2).filter(is_swap).count();
         let count = amount(count.max(up) as u64, "disk");

@@ -186,7 +186,7 @@ pub(super) async fn verify(
             .map_err(|error| not_finished(error.into()))?;
     }
     loop {
-        // Waits for the verification before judging the counts, because earlier ones may be outdated.
+        // Waits until the cluster has verified the imports, because their counts may be outdated before that.
         let imports = wait::until(rest, buckets, json, |import| import.stage != ImportStage::Verifying).await?;
         let Some(held) = imports.iter().find(|import| import.deletions_held > 0) else {
             require_verified(&imports).map_err(not_finished)?;
@@ -195,7 +195,7 @@ pub(super) async fn verify(
         if !args.allow_deletions {
             confirm_deletions(args, held).map_err(not_finished)?;
         }
-        // Allows deletions anew in each round, because a permission covers only those held when it is given.
+        // Allows the import's deletions again each time, because a permission covers only those pending when given.
         begin(&held.bucket, true).await?;
     }
 }
@@ -214,7 +214,7 @@ fn require_verified(imports: &[ImportStatus]) -> Result<(), Failure> {
         let what = format!("somebody has paused the import of {}", paused.bucket);
         return Err(Failure::new(what, "run the command again"));
     }
-    // An import that is not verified by now has a changing source, which also revokes a passed verification.
+    // An import that is not verified by now has a source that still changes, which also voids an earlier verification.
     let changing = imports
         .iter()
         .filter(|import| !matches!(import.stage, ImportStage::Verified | ImportStage::Finished));

@@ -48,9 +48,9 @@ pub const MINIO_DIFFERENCES: [&str; 6] = [
 
 pub struct Preview<'a> {
     pub plans: &'a [BucketImport],
-    /// The omissions that belong to no bucket.
+    /// What cannot be imported and concerns no single bucket.
     pub omissions: &'a [Omission],
-    /// The words that the user has passed to `--leave-out`.
+    /// The values of `--leave-out`, each of which accepts that something is not imported.
     pub left_out: &'a [String],
     /// Notes about the source as a whole, and about its access keys.
     pub notes: Vec<String>,
@@ -59,7 +59,7 @@ pub struct Preview<'a> {
 }
 
 impl Preview<'_> {
-    /// The words of the omissions that the user has not yet accepted with `--leave-out`.
+    /// The `--leave-out` values that the user must still pass, to accept all that cannot be imported.
     pub fn missing_words(&self) -> BTreeSet<&str> {
         let omissions = self.plans.iter().flat_map(|plan| &plan.omissions).chain(self.omissions);
         let missing = omissions.filter(|omission| !self.left_out.contains(&omission.word));

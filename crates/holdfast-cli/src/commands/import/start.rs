@@ -138,7 +138,7 @@ pub(super) struct ImportSource {
 /// The plan of a whole import, made before anything is changed.
 pub(super) struct PlannedImport {
     pub plans: Vec<BucketImport>,
-    /// The omissions that belong to no bucket.
+    /// What cannot be imported and concerns no single bucket.
     pub omissions: Vec<Omission>,
     pub notes: Vec<String>,
     pub is_volume: bool,
@@ -208,7 +208,8 @@ impl PlannedImport {
                 let mut at_source = store.bucket_names().await.unwrap_or_default();
                 at_source.extend_from_slice(&buckets);
                 let mut closed = cluster.buckets_not_from(&store.name, &at_source);
-                // Closes a renamed bucket to the imported keys, because a `Deny` for its old name would not bind.
+                // Denies the imported keys a bucket that `--as` renames, because a `Deny` of its old name would not
+                // apply.
                 closed.extend(new_name.filter(|new| names_here != buckets && !closed.contains(new)));
                 Some(KeyImport::plan(keys, rest, &working_key_id, &closed).await?)
             }

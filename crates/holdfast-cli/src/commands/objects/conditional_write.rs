@@ -16,7 +16,7 @@ use holdfast_terminal::print::note;
 
 use crate::commands::objects::ends::Stores;
 
-/// Conditional writes are not retried after this many unavailable keys, which suggest an outage, not a busy moment.
+/// Once conditional writes of this many keys were unavailable, we assume an outage, and stop retrying such writes.
 const RETRIED_KEYS_MAX: u64 = 8;
 
 /// Calls `write` if the object still has the ETag `seen`, or for `None` is still absent. It may be called twice.
@@ -108,7 +108,7 @@ async fn is_as_seen(s3: &S3Client, object: &HfUri, seen: Option<&str>) -> Result
         Err(error) if error.kind == ErrorKind::NotFound => return Ok(seen.is_none()),
         _ => {}
     }
-    // Falls back to a listing, which needs no read right and no customer's key, and shows the ETag as the first did.
+    // Gets the ETag from a listing instead, which needs no read right and no SSE-C key, and matches earlier listings.
     let first = s3.list_objects(object, "", None).await?.entries.into_iter().next();
     let etag = first.filter(|entry| entry.key == object.key).map(|entry| entry.etag);
     Ok(etag.as_deref() == seen)

@@ -70,7 +70,7 @@ pub async fn given_or_all_buckets(s3: &S3Client, given: Option<HfUri>) -> Result
                 note(format_args!("left out: {uri}, which this key may not list"));
                 refusal = Some(error);
             }
-            // Keeps the bucket after any other failure, which the later walk reports.
+            // Keeps a bucket whose trial listing fails for another reason, because the real listing will report that.
             _ => listable.push(uri),
         }
     }

@@ -116,7 +116,7 @@ async fn remove_one(s3: &S3Client, uri: &HfUri, has_condition: bool) -> Result<b
             .send(head)
             .await
             .is_err_and(|error| error.kind == ErrorKind::NotFound);
-    // Deletes even an absent key if unversioned: that adds no marker, and removes siblings that a deletion hides.
+    // In an unversioned bucket, deletes even a key that looks absent: a deletion may hide live siblings.
     if !(is_absent && may_have_versions(s3, &uri.bucket).await?) {
         s3.delete_object(uri).await?;
     }

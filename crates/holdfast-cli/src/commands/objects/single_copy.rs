@@ -50,7 +50,7 @@ pub async fn download_file(
 
 pub async fn copy_object_to(stores: Stores, from: HfUri, to: HfUri, bar: TransferBar) -> Result<Copied, Error> {
     let copy = |target| stores.copy_object(target, &from, &to, bar.progress());
-    // A copy onto itself must not undo another write. `copy_within` adds that condition itself, but a relay does not.
+    // Copying an object onto itself must not undo a concurrent write, so a copy through this process needs If-Match.
     let copied = if stores.is_relayed() && stores.is_same_bucket(&from, &to) && from == to {
         let seen = stores.source().head_object(&from).await?;
         write_if_unchanged(&stores, &to, Some(&seen.etag), copy).await

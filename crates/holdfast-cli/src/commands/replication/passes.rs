@@ -27,7 +27,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the command waits for a cluster or a target that fails. A node can restart within this time.
 pub const FAILURE_MAX: Duration = Duration::from_secs(60);
-/// How far the replication queue must pass the discovery of a differing key before the status names that key.
+/// The status names a differing key only once the replication queue is this far past the time when it was found.
 const DIFFERENCE_DELAY: Duration = Duration::from_secs(1);
 /// The most lines of replication progress on the terminal. A board higher than the terminal cannot be redrawn.
 const BOARD_LINES_MAX: usize = 20;

@@ -70,11 +70,10 @@ const TAG_KEYS: [(&str, &str, &str, &str); 3] = [
 pub(super) enum Subject<'a> {
     /// The policy applies to whichever user sends the request, so names and claims stay variables.
     AnyUser,
-    /// The policy is for an access key without a user, which stands for the named user of MinIO. That name replaces the
-    /// variables.
+    /// The policy is for an access key imported from this MinIO user, whose name replaces the policy's variables.
     User(&'a str),
-    /// The policy is a bucket's. Its store may be from another vendor, so a statement must be safe by AWS's meaning of
-    /// actions, too.
+    /// A bucket policy. Its source store may not be MinIO, so a statement must also be safe with AWS's meaning of
+    /// actions.
     Bucket,
 }
 

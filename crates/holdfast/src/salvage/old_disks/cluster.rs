@@ -13,7 +13,7 @@ const SAME_RELEASE: &str = "name a node that runs the release of this command, w
 
 #[derive(Clone)]
 pub struct TargetCluster {
-    /// The REST client. It has no timeout, because the node limits the time of each offer.
+    /// The REST client. It has no timeout, because the node limits the time of each salvage request.
     pub rest: Arc<RestClient>,
     pub id: ClusterId,
 }
@@ -33,7 +33,8 @@ impl TargetCluster {
         })
     }
 
-    /// Sends a batch of salvage offers to the cluster, and returns one outcome for each.
+    /// Describes records or chunks of old disks to the cluster, and returns its answer to each, such as that it wants
+    /// it.
     pub async fn offer(&self, offers: Vec<SalvageOffer>) -> Result<Vec<SalvageOutcome>, Failure> {
         let (count, cluster) = (offers.len(), self.id);
         if count == 0 {

@@ -1,6 +1,6 @@
-//! Offers the chunks of old disks page by page, and reads and sends the pieces that the cluster wants.
+//! Lists the chunks of old disks to the cluster page by page, and sends the pieces that it asks for.
 //!
-//! A chunk is offered once, with its pieces on all the disks, when the walk meets it on the first disk that has any.
+//! A chunk is listed once, with its pieces on all the disks, when the scan meets it on the first disk that has any.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use super::cluster::TargetCluster;
 use super::report::SalvageReport;
 use super::source::SourceDisk;
 
-/// How many entries of a disk's index one request offers. A node may have to read the chunk of each.
+/// How many of an old disk's pieces one salvage request lists. A node may have to read the chunk of each.
 const PAGE_PIECES: usize = 128;
 
 /// The most chunks being sent to the cluster while the next is read. The pieces of each take about 6 MiB at most.
@@ -59,7 +59,7 @@ pub async fn offer_pieces(
     Ok(())
 }
 
-/// Saves the chunks of records that are about to return. Returns the last outcome of each that is still unreadable.
+/// Uploads the chunks of records that are about to be restored. Returns the cluster's answer for each still unreadable.
 pub async fn supply_awaited(
     cluster: &TargetCluster,
     disks: &[SourceDisk],
@@ -84,7 +84,7 @@ pub async fn supply_awaited(
     }
 }
 
-/// The offer of a chunk, and its pieces on the old disks.
+/// A chunk's description for the cluster, and its pieces on the old disks.
 struct OldChunk<'a> {
     offer: ChunkOffer,
     found: FoundPieces<'a>,
@@ -118,7 +118,7 @@ async fn ask_about(cluster: &TargetCluster, chunks: &[OldChunk<'_>]) -> Result<V
     cluster.offer(offers.collect()).await
 }
 
-/// Starts the transfers of the pieces that the cluster wants, and returns its answers to the offers.
+/// Asks the cluster which pieces of `chunks` it wants, starts sending those, and returns its answer for each chunk.
 async fn offer_chunks(
     cluster: &TargetCluster,
     chunks: &[OldChunk<'_>],

@@ -14,16 +14,16 @@ use super::pieces::supply_awaited;
 use super::report::{ObjectFinding, ObjectName, SalvageReport};
 use super::source::{SourceDisk, SourceStore};
 
-/// How many records one request offers, without their bodies. With the longest headers they take 8 MiB.
+/// How many records one salvage request lists, without their bodies. With the longest headers they take 8 MiB.
 const PAGE_RECORDS: usize = 512;
 
 /// A batch of wanted records is sent once their bodies add up to this many bytes.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
 pub enum RecordPass<'a> {
-    /// Writes nothing, and collects the records that the operator is shown.
+    /// A dry run, which collects the records that the salvage would restore, to show them to the operator.
     Preview(&'a mut BTreeSet<Place>),
-    /// Writes only the records that the preview showed, even if a member that has returned since could settle more.
+    /// Restores only the records that the preview showed, even if a member that has since returned would allow more.
     WriteShown(&'a BTreeSet<Place>),
     WriteAll,
 }

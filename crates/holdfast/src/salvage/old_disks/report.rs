@@ -21,12 +21,12 @@ const LISTED_MAX: u64 = 50;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectFinding {
-    /// The cluster would accept the record, but the operator has not confirmed it.
+    /// The cluster would restore the old disk's record, but the operator has not confirmed that.
     Previewed,
     Saved,
-    /// The cluster lacks the record, and declines it.
+    /// The cluster lacks the old disk's record, but refuses to restore it.
     Withheld,
-    /// The cluster would accept the record, but the old disks lack a part of its data.
+    /// The cluster would restore the record, but the salvaged disks lack a part of its data.
     Damaged,
     /// The cluster would accept the record, but lacks the key that has encrypted it.
     Undecryptable,
@@ -65,11 +65,11 @@ struct Stage {
     title: String,
     progress: Progress,
     done_count: u64,
-    /// The fraction of the stage that is done, from 0 to 1, or `None` if the total is unknown.
+    /// The completed fraction of this salvage pass, from 0 to 1, or `None` if the total is unknown.
     share: Option<f64>,
 }
 
-/// The offers that the cluster could not settle.
+/// The salvaged records or chunks for which the cluster could not decide whether it needs them.
 #[derive(Default)]
 struct Unsettled {
     count: u64,
@@ -132,7 +132,8 @@ impl SalvageReport {
     pub fn advance(&mut self, count: u64, share: Option<f64>) {
         let Some(stage) = &mut self.stage else { return };
         stage.done_count += count;
-        // Never lets progress fall: pieces that an index has lost come last, and begin at the first partition again.
+        // Progress never falls, although pieces missing from the disk's index come last and restart at the first
+        // partition.
         stage.share = stage.share.into_iter().chain(share).reduce(f64::max);
         let percent = stage.share.map(|share| format!("{:.0} %, ", share * 100.0));
         let line = format!(
@@ -206,7 +207,7 @@ impl SalvageReport {
         ))
     }
 
-    /// Resets the preview's counts, because the pass that writes the records counts them all again.
+    /// Resets the counts of the salvage's dry run, because the pass that restores the records counts them all again.
     pub fn forget_preview(&mut self) {
         self.counts.clear();
         self.unsettled_records = Unsettled::default();

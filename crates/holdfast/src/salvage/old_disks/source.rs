@@ -21,7 +21,7 @@ const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct SourceStore {
     pub store: OldStore,
-    /// The member's last layout. Without it the store's records cannot be judged, so only its pieces are offered.
+    /// The member's last layout. Without it the store's records cannot be judged, so only its pieces are salvaged.
     layout: Option<Arc<Layout>>,
 }
 
@@ -34,7 +34,7 @@ impl SourceStore {
 pub struct SourceDisk {
     pub data: PathBuf,
     pub present: SourceStore,
-    /// The rows that the member has put aside (rule T7). Their pieces lie in the present store.
+    /// Earlier metadata that the member has moved aside (rule T7). Their pieces lie in the present store.
     pub old_copies: Vec<SourceStore>,
 }
 

@@ -25,7 +25,7 @@ use crate::config::volume::volume_around;
 use crate::config::{BucketDirectories, ServerConfig};
 use crate::server::provisioning::directory_watch::DirectoryWatch;
 
-/// Lists the bucket directories. It is in `identity/`, as older releases refuse unknown names in a data directory.
+/// The file that lists the directories which mirror buckets. Older releases refuse unknown names outside `identity/`.
 const RECORD_FILE: &str = "identity/bucket-directories";
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Bounds the recursion into a directory that holds only directories.
@@ -37,7 +37,7 @@ pub struct DirectoryBuckets {
     mode: BucketDirectories,
     creates_buckets: bool,
     record_file: PathBuf,
-    /// The directories that stand, or have stood, for a bucket.
+    /// The volume's subdirectories that mirror a bucket, or once did.
     adopted: BTreeSet<String>,
     saved: BTreeSet<String>,
 }
@@ -99,7 +99,7 @@ impl DirectoryBuckets {
         Ok(())
     }
 
-    /// Creates a new directory's bucket, or removes a deleted bucket's directory. Returns whether it stays on record.
+    /// Creates a new directory's bucket, or removes a deleted bucket's directory. Returns whether to keep tracking it.
     async fn follow_directory(&self, name: &str) -> BackendResult<bool> {
         let (client, path) = (self.node.client(), self.volume.join(name));
         if client.registry().bucket(name).is_some() {

@@ -149,7 +149,8 @@ impl StartupImport {
             ended.extend(served.difference(&running).cloned());
         }
         let cannot_run = |error: io::Error| Failure::io("`holdfast import` cannot be run", &error);
-        // Reads the volume's state first, so that no write falls between the child's last check and the receipt.
+        // Notes MinIO's last write before the import runs, so that no write after the import's last check goes
+        // unnoticed.
         let text = volume_state(&self.wanted.directory);
         let mut child = self.spawn(&ended).map_err(cannot_run)?;
         let (output, notes) = (child.stdout.take(), child.stderr.take());

@@ -21,7 +21,7 @@ use crate::config::{ImportReceipt, ServerConfig};
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const POLL_COUNT: u32 = 60;
 
-/// The first line of a receipt for the volume as it is now. It has whole seconds, which copies of a volume keep.
+/// The MinIO volume's id and last write time, as recorded after an import. Whole seconds survive copying the volume.
 pub fn volume_state(volume: &Path) -> String {
     let id = MinioVolume::open(volume).map(|opened| opened.remote_name());
     let written = last_write(volume).duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -29,13 +29,13 @@ pub fn volume_state(volume: &Path) -> String {
 }
 
 pub struct ReceiptWatch {
-    /// The receipt to watch. `None` if there is no import, or once it has been reported as outdated.
+    /// The record of a completed import. `None` without an import, or once a later write by MinIO has been reported.
     receipt: Option<ImportReceipt>,
     backend: Arc<Backend>,
 }
 
 impl ReceiptWatch {
-    /// Compares the volume with the import's receipt once, so that the first status after a start has the finding.
+    /// Checks once whether MinIO has written since the import, so that the first status after a start shows that.
     pub async fn start(config: &ServerConfig, backend: Arc<Backend>) -> Self {
         let receipt = config.provisioning.receipt.clone();
         let mut watch = Self { receipt, backend };
@@ -43,7 +43,8 @@ impl ReceiptWatch {
         watch
     }
 
-    /// Compares the volume with the receipt for five more minutes. Call this once the import has ended.
+    /// Checks for five more minutes whether MinIO still writes to the imported volume. Call this once the import has
+    /// ended.
     pub async fn poll(mut self) {
         for _ in 0..POLL_COUNT {
             if self.receipt.is_none() {

@@ -19,7 +19,7 @@ use tracing::warn;
 
 use crate::config::{PublicBucket, ServerConfig};
 
-/// The registry setting with the root secret that the last start had configured, unless that is the founding's.
+/// The registry setting that remembers the last configured root secret. Unset while that is the cluster's first secret.
 const CONFIGURED_ROOT_SETTING: &str = "secret/configured-root-key";
 
 /// Stores what must precede the first buckets: root secret, cluster defaults, encryption key and webhooks.

@@ -116,7 +116,7 @@ impl EntryCheck<'_> {
     pub(super) fn bucket(&mut self, old: &BucketFields, new: &BucketFields, default_erasure: Option<&str>) {
         let (entry, is_operator) = (self.entry, self.live.is_operator);
         for field in entry.changed_fields().filter(|_| !is_operator) {
-            // A user chooses the copies of a new bucket, but only an operator can change the layout later.
+            // A user may choose a new bucket's number of copies, but only an operator may change that number later.
             if field.is(FieldRule::Operator) || (field.is(FieldRule::Layout) && entry.action == EntryAction::Change) {
                 let advice = "leave it out, or set HOLDFAST_ADMIN_TOKEN";
                 self.refuse(field.name, "only an operator may change it", advice);
@@ -131,7 +131,8 @@ impl EntryCheck<'_> {
             self.refuse("owner", "a shared user cannot own buckets", advice);
         }
         self.codes(old, new, default_erasure);
-        // Only an operator's log target is checked: a user's buckets all get one owner, which a new one lacks yet.
+        // Checks the access log's target only for operators: a user's buckets share an owner, which a new one lacks
+        // yet.
         if is_operator && old.logging != new.logging {
             self.log_target(new);
         }

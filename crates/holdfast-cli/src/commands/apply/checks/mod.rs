@@ -286,7 +286,7 @@ impl EntryCheck<'_> {
         let text = policy.to_string();
         match AccessPolicy::text_of(text.as_bytes()).and_then(|text| AccessPolicy::parse(text, holder)) {
             Ok(policy) if self.entry.section == Section::Buckets => {
-                // The cluster's own id is a valid principal, too, so the server judges names that look like one.
+                // A policy may name the cluster's hex id as a principal, so names of that form are left to the server.
                 let is_cluster_id = |name: &str| name.len() >= 16 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
                 for name in policy.named_users() {
                     if !self.exists(Section::Keys, &name) && !is_cluster_id(&name) {

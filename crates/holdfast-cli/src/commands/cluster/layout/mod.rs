@@ -22,7 +22,7 @@ use holdfast_terminal::input::byte_size::ByteSize;
 use holdfast_terminal::input::duration;
 use holdfast_terminal::print::Printer;
 
-/// The most previews of one layout change. Each step of a running change makes the last preview outdated.
+/// How often a layout change is previewed at most, when another running change keeps making the preview outdated.
 const PREVIEWS_MAX: u32 = 4;
 
 #[derive(Subcommand, Debug)]
@@ -407,7 +407,7 @@ async fn change(mut request: ChangeRequest, zones: ZoneTuning, how: &ChangeArgs,
             || applied.into_json(),
         )?;
     } else {
-        // A change of members does not wait for the conversion that it has interrupted, which may take weeks.
+        // A membership change does not wait for an erasure-code conversion that it interrupted, which may take weeks.
         let ends: &[_] = match preview.erasure {
             Some(_) => &[ChangePhase::Idle],
             None => &[ChangePhase::Idle, ChangePhase::Converting],

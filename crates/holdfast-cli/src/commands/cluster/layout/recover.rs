@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use super::{PREVIEWS_MAX, read_status, wait};
 use crate::commands::cluster::status;
 
-/// The phases that end a recovery. It does not wait for a conversion that it has interrupted, which may take weeks.
+/// The layout phases in which `recover` stops waiting. An interrupted erasure-code conversion may need weeks more.
 const ENDS: [ChangePhase; 2] = [ChangePhase::Idle, ChangePhase::Converting];
 /// How often a recovery polls. Members learn of a death or a new disk within about this time of each other.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -92,7 +92,7 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
             rest.recover(&proposal.id, args.give_up).await
         };
         match answer {
-            // After an admission the loop goes on: replacing the node's former self is a step with its own prompt.
+            // After admitting a node with a new disk, loops again: replacing its old member needs its own prompt.
             Ok(_) if admits => {
                 // Clears `--admit`, which must not also admit a node that asks later.
                 args.admit = false;
@@ -243,7 +243,8 @@ async fn await_refills(rest: &RestClient, json: bool) -> Result<(), Failure> {
             return Ok(());
         }
         if reported_at.elapsed() >= REPORT_INTERVAL {
-            // Fails if `end_refill` is proposed again, because a lost datagram or a restart can drop that request.
+            // Fails if the cluster again proposes to end a disk's refill: a lost datagram or a restart drops that
+            // request.
             if rest
                 .recovery()
                 .await?

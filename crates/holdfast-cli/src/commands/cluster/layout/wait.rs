@@ -81,7 +81,7 @@ async fn poll(
     }
 }
 
-/// The percentage of the progress bar. The filling phase gets the first tenth, unless it also moves the chunks.
+/// A layout change's progress bar, in percent. Filling new homes takes the first tenth, unless it also moves chunks.
 fn bar_percent(status: &LayoutStatus) -> f64 {
     let percent = status.progress.percent.unwrap_or_default() as f64;
     let moves_chunks = status.members.iter().any(|member| member.bytes_left > Some(0));

@@ -15,7 +15,7 @@ use super::listing::{CheckedVersion, NULL_ID};
 pub enum DifferenceKind {
     Missing,
     Differs,
-    /// The version is older than the bucket here, so it was imported, but the source no longer has it.
+    /// The source no longer has this version, which is older than the local bucket and so must have been imported.
     OnlyHere,
     Unreadable,
     /// A client has written or deleted the key in this cluster. This is the only difference that is no fault.

@@ -28,7 +28,7 @@ use super::inventory::IdentityInventory;
 const NAME_CHARS_MAX: usize = 256;
 /// The longest description of an access key.
 const DESCRIPTION_CHARS_MAX: usize = 1_000;
-/// A key keeps its MinIO policy text or description only if that and its policies fit this size, and so its row.
+/// An imported key keeps its MinIO policy text or description only if all its texts fit this size, and so the registry.
 const KEPT_TEXTS_BYTES_MAX: usize = 12 << 10;
 const EXPIRED: &str = "it has expired";
 /// A policy that allows every S3 action, in MinIO's dialect.
@@ -56,7 +56,7 @@ pub(super) struct PlannedKey {
     pub description: String,
     /// The key or its user is disabled.
     pub is_off: bool,
-    /// Why the import will not create this key.
+    /// Why this access key of MinIO cannot be imported.
     pub obstacle: Option<Obstacle>,
 }
 
@@ -83,14 +83,15 @@ pub(super) struct Circumstances<'a> {
 /// The rights and the state that a key inherits from its MinIO user or parent account.
 #[derive(Clone, Default)]
 struct Inheritance {
-    /// The template of the key. It has `user` set or, for a key without a user, `policy`.
+    /// The template for the imported access keys. It has `user` set or, for a key without a user, `policy`.
     key: NewKey,
     minio_policy: Option<String>,
     /// Whether the key's user, or one of that user's groups, is disabled.
     is_user_off: bool,
     /// Why the imported key is disabled in this cluster, although it is enabled in MinIO.
     flaw: Option<String>,
-    /// Whether the key itself needs the boundary that denies `closed_buckets`, because no user of it has that.
+    /// Whether the imported key needs its own permissions boundary that denies `closed_buckets`, as no user supplies
+    /// one.
     needs_boundary: bool,
     obstacle: Option<Obstacle>,
 }
@@ -254,7 +255,7 @@ impl<'a> Planner<'a> {
             ..Inheritance::default()
         };
         if let Some(here) = cluster.users.get(name) {
-            // An existing user is not changed, so a key that is still missing gets the limits that the user lacks.
+            // The import changes no existing user, so restrictions that the user lacks are put on its new keys instead.
             inheritance.obstacle = (!has_same_rights(here, &new)).then_some(Obstacle::Alike);
             inheritance.key.disabled = here.is_enabled() && !is_enabled;
             inheritance.needs_boundary = here.boundary != new.boundary;

@@ -176,7 +176,7 @@ impl<'a> Catalog<'a> {
 }
 
 impl Target {
-    /// Picks `own`, or else `own-minio` and so on: the first for which `step_of` has a step, and not in `reserved`.
+    /// Names an imported policy or group `own`, `own-minio` or so on: the first unreserved name that `step_of` accepts.
     fn choose(own: &str, reserved: &mut BTreeSet<String>, step_of: &dyn Fn(&str) -> Option<Step>) -> Self {
         let legal = |it: char| {
             if it.is_ascii_alphanumeric() || "_.@+=".contains(it) {

@@ -94,7 +94,8 @@ impl KeyImport {
         notes.map(|note| escape_control(note).into_owned()).collect()
     }
 
-    /// The ids that cannot become keys, or that are in use here. With `is_repeated`, an earlier run may have made keys.
+    /// The MinIO key ids that cannot be imported, or are in use here. With `is_repeated`, an earlier run may have made
+    /// keys.
     ///
     /// **Weak**: secrets cannot be compared, so a repeated run takes a key with the same id and name for its own.
     pub fn staying_behind(&self, is_repeated: bool) -> Vec<String> {
@@ -144,11 +145,11 @@ impl KeyImport {
         Ok(done)
     }
 
-    /// Creates a planned key. Returns `false` if it has an obstacle, or its id is in use.
+    /// Creates an imported access key. Returns `false` if the import's plan rules the key out, or its id is in use.
     async fn create_key(&self, rest: &RestClient, key: &PlannedKey) -> Result<bool, Error> {
         let answer = match key.obstacle {
             Some(_) => return Ok(false),
-            // An upgrade needs a plain creation: older members lack the import option, and no user can be deleted.
+            // During an upgrade, creates an ordinary key: older members cannot import one, and no user can be deleted.
             None if self.awaits_upgrade => rest.create_key(&key.new).await,
             None => {
                 let mut new = key.new.clone();

@@ -27,7 +27,7 @@ pub use read::Planner;
 /// A setting or bucket of the source that cannot be imported.
 #[derive(Debug, Serialize)]
 pub struct Omission {
-    /// The word with which `--leave-out` accepts this omission.
+    /// The value of `--leave-out` by which the user agrees to import without this setting or bucket.
     pub word: String,
     pub what: String,
 }
@@ -59,7 +59,7 @@ pub struct BucketImport {
     default_retention: Option<DefaultRetentionJson>,
     /// The configurations to set, each as the name of its kind and its validated document.
     configurations: Vec<(&'static str, String)>,
-    /// The named key of the default encryption, if it must be created.
+    /// The name of the KMS key of the bucket's default encryption, if the import must create that key.
     encryption_key: Option<String>,
     policy: Option<String>,
     ownership: Option<ObjectOwnership>,
@@ -158,8 +158,8 @@ impl ClusterInventory {
         })
     }
 
-    /// The buckets here that are no imports of the remote's buckets of the same names. A finished import does not
-    /// name its remote, so it counts as the remote's if its name is in `at_source`.
+    /// The local buckets that were not imported from the remote store's bucket of the same name. A finished import does
+    /// not record its source, so it counts as this remote's if its name is in `at_source`.
     pub fn buckets_not_from(&self, remote: &str, at_source: &[String]) -> Vec<&str> {
         let imported = self.imports.iter().filter(|import| match import.remote.as_str() {
             "" => at_source.contains(&import.bucket),

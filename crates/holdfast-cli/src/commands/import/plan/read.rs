@@ -62,7 +62,7 @@ impl Planner<'_> {
     async fn read_property(&self, plan: &mut BucketImport, property: BucketProperty) -> Result<(), Failure> {
         use BucketProperty as P;
         match property {
-            // S3 cannot read copies, codes, mode or owner at the source, so the bucket gets this cluster's defaults.
+            // S3 does not report the source's copies, erasure code, mode or owner, so this cluster's defaults apply.
             P::Copies | P::Erasure | P::Consistency | P::Replica | P::Owner | P::UnsignedWrites => {}
             P::Versioning => self.read_versioning(plan).await?,
             P::Encryption => {
@@ -216,7 +216,7 @@ fn action_for(
     }
     match cluster.imports.iter().find(|import| import.bucket == bucket) {
         Some(import) if import.stage == ImportStage::Finished => Ok(BucketAction::Finished),
-        // An import without a remote starts anew: the node failed after it had created the bucket.
+        // An import that names no source starts anew: the node failed after it had created the bucket.
         Some(import) if import.remote.is_empty() => Ok(BucketAction::Start),
         Some(import) if import.remote != remote || import.source_bucket != source_bucket => Err(format!(
             "hf://{bucket} is being imported from {}:{}",
@@ -323,7 +323,7 @@ impl BucketImport {
         self.configure(ENCRYPTION, document);
     }
 
-    /// Plans the quota, unless the bucket exceeds it: imported versions count too, so the copy could never finish.
+    /// Plans to copy the quota, unless the source bucket exceeds it, in which case the import could never finish.
     fn add_quota(&mut self, bytes: u64) {
         if self.usage.is_some_and(|usage| usage.size > bytes) {
             let what = format!("its quota of {}, which is less than it holds", show_bytes(bytes));

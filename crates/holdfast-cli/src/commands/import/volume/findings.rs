@@ -1,4 +1,4 @@
-//! Puts what stays behind of a directory into the preview, and decides at the end whether the import may finish.
+//! Previews the files of a MinIO directory that cannot be imported, and decides whether the import may finish anyway.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(super) const NAMED_MAX: usize = 20;
 
 const OVER_MINIO: &str = "A running MinIO can serve these to `holdfast import REMOTE`";
 
-/// For a kind of flaw in MinIO's files: its word for `--leave-out`, a description of its versions, and a remedy.
+/// For a kind of unreadable MinIO file: the `--leave-out` value that skips it, a description, and a remedy.
 const fn describe(kind: FlawKind) -> (&'static str, &'static str, &'static str) {
     match kind {
         FlawKind::Damaged => (
@@ -113,8 +113,8 @@ async fn count_absent(args: &BeginArgs, source: &StoreReader, plan: &BucketImpor
     check.count_absent().await
 }
 
-/// Decides whether an import may finish despite `flaws`, each with its `BUCKET/KEY`, and fails if not. `Some` is the
-/// failure with which the command ends after the finish.
+/// Fails unless the import may finish despite the unreadable files in `flaws`, each given with its `BUCKET/KEY`. `Some`
+/// is a failure that the command reports only after it has finished the import.
 pub(super) fn judge(flaws: &[(String, VolumeFlaw)], leave_out: &[String]) -> Result<Option<Failure>, Failure> {
     let mut open: Vec<&VolumeFlaw> = Vec::new();
     for (path, flaw) in flaws {
@@ -124,7 +124,7 @@ pub(super) fn judge(flaws: &[(String, VolumeFlaw)], leave_out: &[String]) -> Res
         };
         let is_left_out =
             (leave_out.iter()).any(|word| word == describe(flaw.kind).0 || (is_damage && names_key(word)));
-        // Names even accepted read errors, because they may have come only during the copy, after the preview.
+        // Prints read errors even if `--leave-out` accepts them, because they may have arisen after the preview.
         let is_example = matches!(flaw.kind, FlawKind::Encrypted | FlawKind::Compressed | FlawKind::Tiered);
         if !is_example || !is_left_out {
             note(escape_control(&format!("not imported: {flaw}")));

@@ -37,7 +37,7 @@ use crate::commands::import::status::SelectionArgs;
 use crate::commands::import::wait::{self, REPORT_INTERVAL};
 use crate::commands::remotes::RemoteStore;
 
-/// The progress of a survey is updated after this many keys.
+/// While a MinIO directory is scanned for the preview, the progress line is updated after this many keys.
 const KEYS_PER_UPDATE: u64 = 500;
 /// The address for a remote whose directory is no longer served. No process can listen at port 0.
 const CLOSED_URL: &str = "http://127.0.0.1:0";
@@ -84,7 +84,7 @@ pub(super) async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     let is_of_volume = |import: &ImportStatus| {
         import.remote == name || (import.stage == ImportStage::Finished && surveys.contains_key(&import.bucket))
     };
-    // A volume without buckets leaves no trace of an earlier run, so it always counts as a repeat.
+    // Importing a MinIO directory without buckets leaves no trace, so each such run counts as a repeated one.
     let is_repeated = imports.iter().any(is_of_volume) || surveys.is_empty() || !args.except.is_empty();
     let access = users::read(&args, &volume)?;
     let (store, remote) = serve(&args, volume, surveys.clone()).await?;
@@ -154,7 +154,7 @@ async fn release_remote(rest: &RestClient, name: &str, remote: &RemoteDefinition
         Err(error) if error.has_code("remote_in_use") => {}
         Err(error) => return Err(error.into()),
     }
-    // Closes the remote only if it still has our address, because a second command may serve the volume by now.
+    // Points the remote at a dead address only if it still has ours: another import may serve the directory by now.
     let known = rest.list_remotes().await?.into_typed().remotes;
     if known.iter().any(|known| known.name == name && known.url == remote.url) {
         let closed = RemoteDefinition {
@@ -182,7 +182,7 @@ fn refused(error: VolumeError) -> Failure {
     Failure::new(error.what, error.advice)
 }
 
-/// Surveys the volume's chosen buckets. Returns their names, and a survey for each bucket, empty if it is not chosen.
+/// Scans a MinIO directory's chosen buckets. Returns their names, and each bucket's findings, empty if not chosen.
 fn survey(
     args: &BeginArgs,
     volume: &MinioVolume,
@@ -273,7 +273,7 @@ async fn copy(
     if !json {
         note(DIRECTORY_IS_SERVED);
     }
-    // Also stops waiting at a pause or at held deletions, because the verification resumes and asks about those.
+    // Also stops waiting if an import is paused or has unconfirmed deletions: the verification resumes it and asks.
     let is_ready = |import: &ImportStatus| import.stage != ImportStage::Copying || import.deletions_held > 0;
     wait::until(rest, &buckets, json, is_ready).await.map_err(unfinished)?;
     let names_key = |word: &&String| {
@@ -289,7 +289,7 @@ async fn copy(
     let imports = loop {
         let known = store.flaws().len();
         match finish::verify(&finishing, rest, &buckets, json).await {
-            // Verifies again if a listed version has proved damaged, because the store now no longer lists it.
+            // Verifies the import again if another MinIO file has proved damaged, as its version is no longer listed.
             Err(_) if store.flaws().len() > known => {}
             verified => break verified.map_err(unfinished)?,
         }

@@ -35,11 +35,11 @@ pub(super) fn read(args: &BeginArgs, volume: &MinioVolume) -> Result<VolumeAcces
                 access.omissions.push(Omission { word, what });
             }
         }
-        // Encrypted settings only warn: MinIO then encrypts its users too, and leaving those out needs consent.
+        // Encrypted MinIO settings only cause a warning: its users are then encrypted too, which needs --leave-out.
         Err(flaw) if flaw.kind == FlawKind::Encrypted => {
             access.warning = Some(format!("warning: {UNCHECKED_CONFIG}, because {flaw}. {CHECK_CONFIG}."));
         }
-        // The users may be readable although the settings are not, so the settings need their own word for --leave-out.
+        // Unreadable settings have their own --leave-out value, because MinIO's users may still be readable.
         Err(flaw) => access.omissions.push(Omission {
             word: CONFIG_WORD.to_owned(),
             what: format!("{UNCHECKED_CONFIG}, because {flaw}. {CHECK_CONFIG}"),
@@ -75,7 +75,7 @@ fn stored_users(args: &BeginArgs, volume: &MinioVolume) -> Result<Option<IamExpo
     Err(Omission { word, what })
 }
 
-/// The omission that names the keys that cannot be created. With `is_repeated`, an earlier run may have created keys.
+/// Reports the MinIO accounts that cannot be imported. With `is_repeated`, an earlier run may have created keys.
 pub(super) fn staying_behind(keys: &KeyImport, is_repeated: bool) -> Option<Omission> {
     let ids = keys.staying_behind(is_repeated);
     (!ids.is_empty()).then(|| Omission {

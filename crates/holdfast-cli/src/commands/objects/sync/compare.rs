@@ -120,7 +120,7 @@ impl PathComparison<'_> {
     pub async fn of_objects(&self, from: &HfUri, to: &HfUri, listed: [&FileInfo; 2]) -> Result<bool, Failure> {
         let ([source, target], stores) = (listed, self.stores);
         if !source.etag.is_empty() && source.etag == target.etag {
-            // Assumes chunks from half the inline limit on, because encryption makes a body a little longer.
+            // An object above half the inline size limit may be stored in chunks, because encryption makes it longer.
             let may_have_chunks = target.etag.contains('-') || target.size > INLINE_BYTES_MAX as u64 / 2;
             if !may_have_chunks || stores.target().remote().is_some() {
                 return Ok(true);

@@ -34,7 +34,7 @@ impl PairId {
         has_etags.then(|| Self(crc_of(format!("{path}\0{source_etag}\0{target_etag}").as_bytes())))
     }
 
-    /// The pair id of a file and an ETag, or `None` if the file is too young. Take `now` before the file is read.
+    /// The cache id of an equal file and object, or `None` if the file has just changed. Take `now` before reading it.
     pub fn of_file(path: &str, file: &FileInfo, etag: &str, now: SystemTime) -> Option<Self> {
         let (seconds, nanoseconds) = file.status_changed;
         let settled_s = u64::try_from(seconds).ok()? + SETTLED_AFTER_S;
@@ -84,7 +84,7 @@ impl EqualPairs {
         current.extend(pair.map(|PairId(id)| id));
     }
 
-    /// Keeps the last run's pairs in the cache, for a comparison that has failed before it reached all of them.
+    /// Keeps the cached results of the last `sync`, because this run has failed before it compared all paths again.
     pub fn keep_earlier(&self) {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         current.extend(&self.earlier);

@@ -42,7 +42,7 @@ use self::transfer::{STEPS_PER_REQUEST, VersionTransfer};
 use super::passes;
 use super::target::{at_site, other_site};
 
-/// The most rounds of copying while clients write. They end early once a round is so small that the next is brief.
+/// The most copy passes of a failback while clients still write. They end early once a pass has little to copy.
 const LIVE_ROUNDS_MAX: usize = 5;
 const SMALL_ROUND_VERSIONS: u64 = 1_000;
 const SMALL_ROUND_BYTES: u64 = 64 << 20;
@@ -98,7 +98,7 @@ struct Failback {
     deletes_missing: bool,
     restores_removed: bool,
     report: FailbackReport,
-    /// What the failback's rounds of copying have carried out so far.
+    /// The versions that the failback has copied, changed and deleted so far.
     done: FailbackCounts,
 }
 
@@ -169,7 +169,7 @@ impl Failback {
     fn check_pair(&self, ours: &ReplicationEnd, theirs: &ReplicationEnd, past: &SharedPast) -> Result<(), Failure> {
         let (name, target) = (&self.origin.name, &self.target);
         let is_ours = theirs.origin_id.as_ref() == Some(&ours.id) && (theirs.is_replica || theirs.is_promoted);
-        // An origin that has never sent anything deletes nothing, so it may adopt the replica of a lost one.
+        // A bucket that has never replicated deletes nothing, so it may fail back from the replica of a lost bucket.
         let is_adopted = theirs.is_promoted && !past.ledger.has_passed && theirs.id != ours.id;
         let (what, advice) = if !is_ours && !is_adopted {
             (
@@ -376,7 +376,7 @@ impl Failback {
         ))
     }
 
-    /// Compares both buckets, and prints the fate of each disputed write. With `copies`, it also applies the changes.
+    /// Compares origin and replica, and prints how each difference is resolved. With `copies`, also resolves it.
     async fn round(&mut self, copies: bool) -> Result<FailbackCounts, Failure> {
         let theirs = self.replica.state().await?;
         let mut past = self.origin.past(Some(&theirs)).await?;

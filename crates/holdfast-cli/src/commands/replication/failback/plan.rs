@@ -22,45 +22,46 @@ use serde::Serialize;
 /// What the origin and the replica know of the replication before the failback, with the operator's choices.
 pub struct SharedPast {
     pub rules: Arc<ReplicationRules>,
-    /// The origin's replication ledger, without its queued writes, which are in `waiting`.
+    /// The progress that the origin bucket has recorded of its replication. Its queued writes are in `waiting`.
     pub ledger: ReplicationLedger,
     pub waiting: HashMap<String, Vec<WaitingWrite>>,
-    /// When this failback demoted the origin.
+    /// When this failback made the origin bucket read-only.
     pub demoted_ms: Option<u64>,
-    /// An earlier failback has returned what clients wrote to the replica before this time.
+    /// Clients' writes to the replica bucket before this time were already copied back by an earlier failback.
     pub returned_ms: u64,
     pub now_ms: u64,
-    /// Set by `--keep-missing`: the replica may have lost objects, so their absence there proves no deletion.
+    /// Set by `--keep-missing`: the failback does not take an object that the replica bucket lacks for a deleted one.
     pub keeps_missing: bool,
-    /// Whether another origin has filled the replica, so that a version missing here was not removed here.
+    /// Whether the replica was filled from another bucket, so that a version which the origin lacks was not removed
+    /// there.
     pub is_new_origin: bool,
-    /// Set by `--keep-removed`: the origin keeps its markers, and gets back no version from before the promotion.
+    /// Set by `--keep-removed`: the origin keeps its delete markers, and gets back no version older than the failover.
     pub keeps_removed: bool,
 }
 
-/// What becomes of a write on which the sites disagree.
+/// How a failback resolves a write on which the origin bucket and its promoted replica disagree.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WriteFate {
     /// The origin's version never reached the replica, and stays the current one.
     Current,
-    /// The origin's version never reached the replica, and stays below the current one, which may be older.
+    /// The origin's version was never replicated. It is kept as noncurrent, even if the current version is older.
     Noncurrent,
     /// The origin's object never reached the replica, whose object replaces it. It is saved in another bucket.
     Saved,
     /// The origin's deletion never reached the replica, and still holds.
     Deleted,
-    /// The origin's deletion never reached the replica, where clients have written the key since.
+    /// The origin's deletion was never replicated, and clients have since written the key at the replica.
     Overwritten,
     /// The origin's expiry marker never reached the replica, and would hide the object served there. It is removed.
     Unexpired,
-    /// The replica has removed, lost or never got the origin's delete marker, and serves the object. The marker goes.
+    /// The failback removes the origin's delete marker, because the replica lacks it and serves the object.
     Undeleted,
-    /// Like `Undeleted`, but the operator keeps the marker, which will hide the object at both sites.
+    /// The replica lacks the origin's delete marker, but `--keep-removed` keeps it, so both sites will hide the object.
     Hidden,
-    /// The origin's change of tags or ACL never reached the replica, and stays. Reported with the replica's old values.
+    /// The origin's unreplicated change of tags or ACL is kept. The report shows the replica's old values.
     Amended,
-    /// The origin's tags, ACL or lifted hold may never have reached the replica, whose values replace them.
+    /// The replica's tags, ACL or legal hold replace the origin's, whose change may never have been replicated.
     Reverted,
     /// The replica has a weaker lock, or has removed the version, but the origin's lock holds.
     Locked,
@@ -68,7 +69,7 @@ pub enum WriteFate {
     Removed,
     /// The origin has removed or lost a version that the replica still has. It is copied back.
     Restored,
-    /// Like `Restored`, but by the operator's choice the version stays only at the replica.
+    /// Only the replica has the version, and `--keep-removed` forbids copying it back to the origin.
     Withheld,
 }
 
@@ -78,7 +79,7 @@ pub enum KeyStep {
     Delete(PortableVersion),
     /// Gives a version of the origin new tags, a new ACL or a new lock.
     Amend(PortableVersion),
-    /// Names a version that the origin already has, so that the next step's version ranks above it.
+    /// Names a version that the origin already has, so that the version sent next is stored as newer than it.
     Keep(PortableVersion),
     Copy(PortableVersion),
 }
@@ -92,11 +93,11 @@ impl KeyStep {
 
 #[derive(Default, Debug)]
 pub struct KeyPlan {
-    /// The origin's objects that must be saved to another bucket before the steps replace them.
+    /// The origin's objects that must be saved to another bucket before the failback overwrites them.
     pub saved: Vec<PortableVersion>,
     pub steps: Vec<KeyStep>,
     pub fates: Vec<(PortableVersion, WriteFate)>,
-    /// Whether the steps must not run, as they would make an older object current in place of a withheld one.
+    /// Whether the key must stay unchanged, as an older version would become current in place of one not copied back.
     pub uncovers_older: bool,
 }
 
@@ -166,8 +167,8 @@ impl SharedPast {
         self.is_returned(own) || !self.keeps_missing && self.was_sent(own)
     }
 
-    /// The fate of an origin's delete marker that the replica lacks, and that would hide the object served there. Such
-    /// a marker would let lifecycle rules destroy that object. With `None`, the rules for all other versions apply.
+    /// What a failback does with an origin's delete marker that the replica lacks, and that would hide the object
+    /// served there and let lifecycle rules destroy it. With `None`, the marker is treated like any other version.
     fn marker_fate(
         &self,
         own: &PortableVersion,
@@ -184,18 +185,19 @@ impl SharedPast {
         } else {
             writes.into_iter().all(is_expiry).then_some(WriteFate::Unexpired)?
         };
-        // The origin's null marker must go, or it would replace the replica's null object, which has no other copy.
+        // A delete marker with the null version id must go, or it would replace the only copy of the replica's object.
         let are_both_null = is_null(own) && is_null(object);
         match fate {
             _ if are_both_null && self.withholds(object) => Some(WriteFate::Withheld),
-            // A marker that had reached the replica was removed there, so `repeat_deletions` deletes it.
+            // A delete marker that was replicated has since been removed at the replica, so `repeat_deletions` deletes
+            // it.
             WriteFate::Undeleted if self.has_arrived(own) && theirs.iter().all(|it| it.id != own.id) => None,
             WriteFate::Undeleted if self.keeps_removed && !are_both_null => Some(WriteFate::Hidden),
             _ => Some(fate),
         }
     }
 
-    /// Whether only the origin's marker hides the object served at the replica, and no queued write explains that.
+    /// Whether only the origin's delete marker hides an object that the replica serves, with no deletion queued for it.
     fn may_be_undeleted(&self, marker: &PortableVersion, object: &PortableVersion, ours: &[PortableVersion]) -> bool {
         let is_newer_object =
             |own: &PortableVersion| !own.is_marker && own.id != object.id && own.date_ms >= object.date_ms;
@@ -207,7 +209,7 @@ impl SharedPast {
             && !self.waiting(&marker.key).any(deletes)
     }
 
-    /// Whether `--keep-removed` forbids copying this version back.
+    /// Whether `--keep-removed` forbids the failback to copy this version from the replica to the origin.
     fn withholds(&self, theirs: &PortableVersion) -> bool {
         self.keeps_removed && !self.is_new_origin && !self.is_new(theirs)
     }
@@ -217,9 +219,9 @@ impl SharedPast {
         parse_dot(&theirs.stamp).is_none_or(|dot| !dot.is_imported()) && theirs.date_ms >= self.returned_ms
     }
 
-    /// Whether to copy back a version from before the promotion that the origin lacks. Noncurrent versions stay away,
-    /// because a replica keeps those that the origin has removed. The current one returns unless the origin's queue
-    /// proves a removal, because the origin may have lost it in the disaster.
+    /// Whether a failback copies back a version that predates the failover and that the origin lacks. It skips
+    /// noncurrent ones, because a replica keeps versions that the origin has removed. It copies the current one unless
+    /// the origin's replication queue proves a removal, because the origin may have lost it in the disaster.
     fn is_lost(&self, theirs: &PortableVersion, current: &PortableVersion, top: Option<&PortableVersion>) -> bool {
         let is_served = theirs.id == current.id
             && (top.is_some() || !theirs.is_marker)
@@ -242,7 +244,7 @@ impl SharedPast {
                 None | Some(WriteFate::Hidden) => others.push(own.clone()),
                 Some(_) => removed.push(own.clone()),
             }
-            // The replica's object is listed as withheld, so the origin's marker needs no line of its own.
+            // Does not report the origin's delete marker if the replica's object is reported as not copied back.
             let listed = fate.filter(|fate| *fate != WriteFate::Withheld);
             plan.fates.extend(listed.map(|fate| (own.clone(), fate)));
         }
@@ -251,7 +253,7 @@ impl SharedPast {
         let stays = |own: &&PortableVersion| !plan.steps.contains(&KeyStep::Delete((*own).clone()));
         plan.uncovers_older =
             is_withheld && served(ours).is_none() && others.iter().rfind(stays).is_some_and(|own| !own.is_marker);
-        // The origin's null marker needs no deletion if a copy of the replica's null version replaces it.
+        // The origin's null-version delete marker needs no deletion if copying the replica's null version replaces it.
         let copies_null = (plan.steps.iter()).any(|step| matches!(step, KeyStep::Copy(it) if is_null(it)));
         removed.retain(|marker| !copies_null || !is_null(marker));
         plan.steps.splice(..0, removed.into_iter().map(KeyStep::Delete));
@@ -265,7 +267,7 @@ impl SharedPast {
         let mut kept = self.repeat_deletions(ours, theirs, plan);
         let held: HashMap<_, _> = kept.iter().map(|own| (identity(own), *own)).collect();
 
-        // The origin's versions keep their order. After them come the replica's versions above the last shared one.
+        // Orders the key's versions: first the origin's, then those of the replica that follow the last shared one.
         let own_count = kept.iter().rposition(|own| !self.is_returned(own) || !is_there(own));
         let mut order = kept[..own_count.map_or(0, |last| last + 1)].to_vec();
         let common = order.iter().filter_map(|own| there.get(&identity(own))).max();
@@ -279,7 +281,7 @@ impl SharedPast {
         plan.fates
             .extend(withheld.into_iter().map(|it| (it.clone(), WriteFate::Withheld)));
         if let Some(at) = later.iter().position(|it| is_null(it)) {
-            // The siblings of the replica's null version are written together, and replace all of the origin's.
+            // All siblings of the replica bucket's null version are copied together, and replace those at the origin.
             later.retain(|it| !is_null(it));
             later.splice(at..at, theirs.iter().filter(|it| is_null(it)));
             order.retain(|own| !is_null(own));
@@ -347,7 +349,7 @@ impl SharedPast {
         theirs: &[PortableVersion],
         plan: &mut KeyPlan,
     ) -> Vec<&'a PortableVersion> {
-        // The siblings of a null version share their id, so one that never reached the replica protects them all.
+        // The siblings of a null version share their id, so none is deleted while one of them is unreplicated.
         let unsent = ours.iter().filter(|own| !self.has_arrived(own));
         let mut staying: HashSet<&String> = theirs.iter().chain(unsent).map(|it| &it.id).collect();
         for own in ours.iter().filter(|own| lock_of(own).is_active(self.now_ms)) {
@@ -364,8 +366,8 @@ impl SharedPast {
         kept
     }
 
-    /// The origin's version with the replica's tags and ACL, unless a change of its own is queued, and with the
-    /// stronger lock. `None` if that changes nothing.
+    /// The origin's version, updated with the stronger of both object locks, and with the replica's tags and ACL unless
+    /// the origin's own change of them awaits replication. `None` if that changes nothing.
     fn amended(&self, own: &PortableVersion, other: &PortableVersion, plan: &mut KeyPlan) -> Option<PortableVersion> {
         let is_queued = self
             .waiting(&own.key)

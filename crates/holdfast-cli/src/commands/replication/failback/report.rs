@@ -49,7 +49,7 @@ impl FailbackCounts {
 
 pub struct FailbackReport {
     pub out: Printer,
-    /// The disputed writes that were printed, because each comparison finds most of them again.
+    /// The differences between origin and replica that were printed, because each comparison finds most of them again.
     printed: HashSet<(String, String, u64, WriteFate)>,
 }
 

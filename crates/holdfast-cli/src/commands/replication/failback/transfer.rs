@@ -1,6 +1,6 @@
-//! Carries the steps of a failback to a demoted bucket, and streams the bodies that it asks for from another one.
+//! Sends a failback's changes to the read-only origin bucket, with the bodies that it asks for from the replica.
 //!
-//! The steps of a key are offered until the bucket answers that it has them all. The first offer has no bodies, so a
+//! A key's changes are resent until the bucket answers that it has them all. The first request has no bodies, so a
 //! failback that is run again sends no part twice.
 
 use std::cell::Cell;
@@ -22,9 +22,10 @@ use tokio::time::{sleep, timeout};
 use super::plan::KeyStep;
 use super::site::SiteBucket;
 
-/// How many steps a request normally has. It leaves room for a null version's siblings, which must stay together.
+/// The usual number of changes in a failback request. It leaves room to keep a null version's siblings together.
 pub const STEPS_PER_REQUEST: usize = VERSIONS_PER_REQUEST_MAX / 2;
-/// The most offers of one batch of steps. A key needs three, or five with siblings, and the rest are retries.
+/// How often a failback sends one batch at most. A key needs three requests, or five with siblings; the rest are
+/// retries.
 const OFFERS_MAX: usize = 12;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The timeout for a silent node. A node gives up a write after 30 s, and may have several to finish at a stream's end.
@@ -42,11 +43,11 @@ struct OfferedStep<'a> {
 pub struct VersionTransfer<'a> {
     from: &'a SiteBucket,
     to: &'a SiteBucket,
-    /// Describes the sending bucket. Its `read_ms` is the time at `began` by the receiving cluster's clocks.
+    /// Identifies the sending bucket. Its `read_ms` is the receiving cluster's clock time at the instant `began`.
     origin: ReplicaOrigin,
     began: Instant,
     last_read_ms: Cell<u64>,
-    /// Selects which node of each site is used. It rotates to the next after a failed request.
+    /// Selects the node to use in each of the two clusters. It advances to the next node after a failed request.
     turn: Cell<usize>,
     /// Whether clients still write to `from`, so that a version may vanish. The next comparison finds its successor.
     is_live: bool,
@@ -94,7 +95,7 @@ impl<'a> VersionTransfer<'a> {
             }
             self.offer(&steps[start..end]).await?;
             let Some(next) = steps.get(end) else { return Ok(()) };
-            // Repeats the last step if its key continues: a version ranks above another only within one request.
+            // If a key spans two requests, resends its last version: versions are ordered only within one request.
             start = end - usize::from(next.version().key == steps[end - 1].version().key);
         }
     }
@@ -122,7 +123,7 @@ impl<'a> VersionTransfer<'a> {
         Err(failure.unwrap_or_else(|| broken(format!("{} keeps asking for the same versions", self.to.name))))
     }
 
-    /// Applies a node's receipts to the offers, and keeps only those of the keys that are not complete yet.
+    /// Records a node's answer to each change that was sent, and keeps for resending only those of incomplete keys.
     fn settle(&self, offers: &mut Vec<OfferedStep<'_>>, receipts: Vec<VersionReceipt>) -> Result<(), Failure> {
         if receipts.len() != offers.len() {
             return Err(broken("the answer of a node lacks receipts"));
