@@ -20,8 +20,8 @@ const MD5_OF_NOTHING: &str = "1B2M2Y8AsgTpgAmY7PhCfg==";
 /// Most bytes of a key that its probe's name keeps, so that the name stays within the 1,024 bytes that S3 allows.
 const KEPT_KEY_BYTES: usize = 950;
 
-/// The oddities for which a store may confuse a key with another. The result of a probe holds for all keys with the
-/// same oddities.
+/// A key's unusual slashes or backslashes, for which another store may confuse it with a different key. Testing the
+/// store with one key answers for all keys with the same oddities.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct KeyOddities([bool; 4]);
 

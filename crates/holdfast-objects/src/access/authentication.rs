@@ -229,8 +229,8 @@ impl Caller {
         }
     }
 
-    /// The caller's name in a session or a grant. An operator may create a key with the id `admin`, so the
-    /// principal alone does not distinguish an access key from the admin token.
+    /// The caller's name in a console session or a transfer grant. An operator may create a key with the id `admin`, so
+    /// the principal alone does not distinguish an access key from the admin token.
     pub fn subject(&self) -> &str {
         if let Some(key) = &self.temporary {
             &key.subject

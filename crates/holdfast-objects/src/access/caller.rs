@@ -34,7 +34,7 @@ use crate::names::request_id::log_id_text;
 use crate::names::versions::is_possible;
 use crate::server::Operator;
 
-/// How sessions and grants name an access key whose id is `admin`. No id contains a slash.
+/// Names the access key `admin` in sessions and transfer grants, apart from the admin token. No key id has a slash.
 pub(super) const KEY_NAMED_ADMIN: &str = "key/admin";
 
 /// The maximum length of a bucket's name.
@@ -272,7 +272,7 @@ impl<'a> WantedAction<'a> {
         }
     }
 
-    /// Adapts the action to the bucket: one that never had versioning is authorized by the plain actions alone.
+    /// If the bucket never had versioning, turns an action such as `GetObjectVersion` into plain `GetObject`.
     pub(crate) fn in_bucket(self, bucket: Option<&Bucket>) -> Self {
         if bucket.is_some_and(|bucket| bucket.settings.versioning.has_versions()) {
             return self;
@@ -462,7 +462,7 @@ impl Caller {
         let lock = (wanted.lock.copied()).or_else(|| Some(Attributes::new(upload?).get()));
         PolicyRequest {
             principal: (!self.principal.is_empty()).then_some(&self.principal),
-            // Only a role's policies see the keys that created this key: a key's own were written for that key alone.
+            // Only a role's policies also match the access key's creators: a key's own policy is meant for it alone.
             makers: self
                 .makers
                 .as_deref()

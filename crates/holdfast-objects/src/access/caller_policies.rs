@@ -163,8 +163,8 @@ impl Caller {
             answers.narrow(self.ask_user(rights, &of_user, ask));
         }
         let mut rights = self.user_rights.as_ref();
-        // A role has no user and another id. The parent key's boundaries and denials are checked twice, as the role and
-        // as that key. The stricter answer counts.
+        // An assumed role has its own principal and no user. So the assuming key's boundaries and denials are evaluated
+        // twice, as the role and as that key, and the stricter verdict counts.
         let (mut for_user, mut for_key) = ([Some(&of_user), None], [Some(request), None]);
         if let Some(parent) = &self.parent {
             rights = parent.rights.as_ref();

@@ -96,7 +96,7 @@ pub async fn explain(verifier: &Authenticator, _: Operator, question: &Question<
         Err(fault @ OperationError::Read(_)) => return Err(fault.into()),
         Err(refusal) => Some(refusal),
     };
-    // Use the last ruling on the action: once an object's tags are read, a second ruling replaces the first.
+    // Explain the action's last authorization, because it is evaluated again once the object's tags are read.
     let is_asked = |judgement: &Judgement| plain_action(judgement.action) == plain_action(action);
     let mut judgement = recorder.take().into_iter().rfind(is_asked);
     let findings = judgement.iter_mut().flat_map(|judgement| &mut judgement.findings);
@@ -278,7 +278,7 @@ struct Cause {
 enum Decider {
     /// The policy or ACL with this index among the findings has decided.
     Finding(usize),
-    /// The request is refused because no policy of this layer allows it.
+    /// The request is refused because no policy of this kind (user, key, boundary or bucket) allows it.
     Layer(Layer),
     /// A built-in rule has decided, rather than a policy or an ACL.
     Rule(&'static str),
@@ -373,7 +373,7 @@ impl Case<'_> {
             let why = "ACLs are off, so that this changes nothing, and s3:PutObject suffices";
             return Cause::new(Decider::Rule("the bucket's object ownership"), why, None);
         }
-        // A guest needs the bucket's consent. Otherwise the broadest grant is named, which the others only narrow.
+        // Choose the `Allow` to report: the bucket's for a client that does not own it, or else the broadest one.
         let deciding = if self.is_guest() {
             allowing.next_back()
         } else {
@@ -421,7 +421,7 @@ impl Case<'_> {
         }
     }
 
-    /// Names the first layer of rule I1 that has not allowed the request.
+    /// Explains an implicit deny: names the first kind of policy, in rule I1's order, that lacks an `Allow`.
     fn cause_of_silence(&self, findings: &[Finding], action: &str) -> Cause {
         let allows = |layer| (findings.iter()).any(|it| it.layer == layer && it.permission == Permission::Allowed);
         let (user, allow_it) = (self.caller.user().unwrap_or_default(), format!("allow s3:{action}"));

@@ -16,7 +16,7 @@ pub use crate::backend::identity::rows::{
     Grants, KeyDetails, Labels, Row, StoredGroup, StoredPolicy, StoredUser, UserKind,
 };
 
-/// Looks up a named policy. `None` if there is none of this name, or if its stamp differs from `stamp`.
+/// Looks up a named policy. `None` if it is missing, or was re-created and so has another incarnation than `stamp`.
 pub(crate) async fn named_policy(
     backend: &Backend,
     name: &str,

@@ -1,5 +1,5 @@
-//! The keys that sign share links. None is stored: the id holds the sharer's ticket, and the secret
-//! derives from the token key. A link is judged as a request of its sharer, at the time of use.
+//! The access keys that sign share links. None is stored: the id names the sharing client, and the secret derives from
+//! the cluster's token key. A link is authorized as a request of that client, at the time of use.
 
 use holdfast_core::wire::request::ReadFault;
 use holdfast_s3::signature::{Signature, SignedPayload};

@@ -33,7 +33,7 @@ const READING_ACTIONS: [&str; 6] = [
 
 /// An object that a client may use, or whose ACL and tags will decide that when its record is read.
 pub struct OpenObject<'a> {
-    /// The object's bucket. Other crates get it only from [`Self::judge`], so they cannot skip the pending ruling.
+    /// The object's bucket. Other crates get it only from [`Self::judge`], so they cannot skip authorization.
     pub(crate) bucket: OpenBucket,
     pub(crate) backend: &'a Backend,
     pub(crate) key: &'a str,
@@ -202,7 +202,7 @@ impl PendingRuling<'_> {
                 _ => return Err(caller.denied(&bucket.name, wanted)),
             }
         }
-        // The tags of a replaced sibling are unknown, but a transfer grant could still read its chunks, so refuse.
+        // Refuse if policies test a replaced sibling's unknown tags: a direct transfer could still read its chunks.
         if siblings.is_empty() && self.needs_tags && matches!(shown, ShownSiblings::One(_)) {
             return Err(caller.denied(&bucket.name, wanted));
         }

@@ -74,7 +74,7 @@ impl Recorder {
         });
     }
 
-    /// Changes the most recently begun `Judgement`.
+    /// Edits the record of the latest authorization check.
     pub(super) fn amend(&self, change: impl FnOnce(&mut Judgement)) {
         if let Some(judgement) = self.0.lock().last_mut() {
             change(judgement);

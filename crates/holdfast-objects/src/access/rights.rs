@@ -129,7 +129,7 @@ impl Caller {
             && self.bucket_owner() != bucket.access.ownership.user.as_deref()
     }
 
-    /// Like [`Self::is_guest_in`]. A tenant is a guest in a bucket that does not exist, as in one without an owner.
+    /// Like [`Self::is_guest_in`], for a bucket that may not exist. A missing one counts as having no owner.
     pub(super) fn is_guest_in_any(&self, bucket: Option<&Bucket>) -> bool {
         bucket.map_or(self.bucket_owner().is_some(), |bucket| self.is_guest_in(bucket))
     }

@@ -9,15 +9,15 @@ use holdfast_node::cluster::secrets::TOKEN_KEY;
 
 use super::{Authenticator, Caller, RequestSource};
 
-/// The purposes of tickets. Each has its own key, so the ticket in a public share link is of no use in a session.
+/// The uses of tickets (revocable client names). Each has its own MAC key, so a share link's opens no session.
 pub const SESSIONS: &str = "session tickets";
 pub const GRANTS: &str = "grant tickets";
 pub(crate) const LINKS: &str = "link tickets";
 pub const LONG_REQUESTS: &str = "request tickets";
 
 impl Authenticator {
-    /// Issues a ticket for the client. Call it right after authentication: a client that can delay the call, as by
-    /// sending a body slowly, could get the stamp of a secret that it never had.
+    /// Issues a ticket: a name for the client that becomes invalid when its secret is replaced. Call it right after
+    /// authentication, or a client that sends its body slowly could get a ticket for a secret that it never had.
     pub async fn ticket(&self, caller: &Caller, purpose: &str) -> Result<String, ReadFault> {
         let (client, subject) = (&self.backend().client, caller.subject());
         let replaced_ms = match self.secret_name(subject) {
@@ -29,7 +29,7 @@ impl Authenticator {
             (key, user) => format!("/{key}/{user}"),
         };
         let is_first = replaced_ms.is_none() && lives.is_empty();
-        // A subject with an `@` always gets a stamp, or the end of `ann@example.org` would be parsed as one.
+        // A client name with an `@` always gets the `@MAC` suffix, or `ann@example.org` would seem to have one.
         if is_first && !subject.contains('@') && client.setting(TOKEN_KEY).await?.is_none() {
             return Ok(subject.to_owned());
         }
@@ -38,8 +38,8 @@ impl Authenticator {
         Ok(format!("{subject}@{}", &stamp.to_hex()[..32]))
     }
 
-    /// The client of a ticket, with the rights that it has now. `None` if its key is disabled, deleted or
-    /// locked out, or a secret was replaced.
+    /// Rebuilds the client that a session or link names by `ticket`, with the rights that it has now. `None` if its key
+    /// is disabled, deleted or locked out, or a secret was replaced.
     pub async fn redeem(
         &self,
         ticket: &str,
@@ -50,7 +50,7 @@ impl Authenticator {
         let Some(caller) = self.resume(subject, source).await? else {
             return Ok(None);
         };
-        // Compare the tickets' hashes, because that takes constant time.
+        // Compare hashes instead of the texts, because that takes constant time.
         let is_current =
             blake3::hash(self.ticket(&caller, purpose).await?.as_bytes()) == blake3::hash(ticket.as_bytes());
         Ok(is_current.then_some(caller))

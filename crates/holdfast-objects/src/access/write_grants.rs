@@ -24,7 +24,7 @@ impl Caller {
             .or(self.principal.is_empty().then_some(ANONYMOUS_ID))
     }
 
-    /// Like [`Self::writer_id`], but a shared user writes as the owner of a bucket in which it is no guest.
+    /// Like [`Self::writer_id`], but `None` (the bucket's owner) for a shared user in a bucket without an owner.
     pub(crate) fn writer_id_in(&self, bucket: &Bucket) -> Option<&str> {
         let is_as_owner = self.user_kind() == Some(UserKind::Shared) && !self.is_guest_in(bucket);
         self.writer_id().filter(|_| !is_as_owner)

@@ -110,7 +110,7 @@ impl<'a> KeyOwner<'a> {
         let creator = self.own_key().await?;
         key.expires_s = earlier(key.expires_s, creator.expires_s);
         key.user = Some(self.user.clone());
-        // Add no `identity` to the key of a tenant without a row, so that it still works on older nodes and gateways.
+        // If the user has no registry row, add no `identity` field to the key, so that older servers accept it.
         if key.identity.is_some() || self.caller.user_rights.is_some() {
             let mut details = KeyDetails::of(&key);
             details.is_self_managed = true;

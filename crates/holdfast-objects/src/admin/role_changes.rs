@@ -84,7 +84,7 @@ async fn references_to(
     Ok(references)
 }
 
-/// The stamps of the users and keys that the role shall trust, except the stamp 0 of a name's first holder.
+/// The current incarnations of the users and keys that the role shall trust, except first incarnations (0).
 async fn trusted_lives(backend: &Backend, role: &StoredRole) -> RequestResult<BTreeMap<String, u64>> {
     let mut lives = BTreeMap::new();
     for who in role.trusted.keys() {
@@ -104,7 +104,7 @@ async fn trusted_lives(backend: &Backend, role: &StoredRole) -> RequestResult<BT
     Ok(lives)
 }
 
-/// The stamp of the user or key `who` that a role trusts: 0 if the name was never used, `None` for a deleted user.
+/// The incarnation of the user or key `who` that a role trusts: 0 for an unused name, `None` for a deleted user.
 async fn life_of(backend: &Backend, who: &str) -> RequestResult<Option<u64>> {
     Ok(match who.split_once(':') {
         Some(("user", name)) if check_user_name(name).is_ok() => match user_row(&backend.client, name).await? {
@@ -120,8 +120,8 @@ async fn life_of(backend: &Backend, who: &str) -> RequestResult<Option<u64>> {
     })
 }
 
-/// Returns the warnings about a role, and removes the trusts that have ended with a user or key. A client that sends
-/// the role back must not make it trust the next holder of that name.
+/// Returns the warnings about a role, and drops deleted users and keys from those that may assume it. Otherwise a
+/// client that stores the role again would make it trust the next holder of that name.
 pub async fn review_role(backend: &Backend, _: Operator, role: &mut StoredRole) -> RequestResult<Vec<String>> {
     let mut warnings = role_warnings(&role.policy);
     for (name, stamp) in &role.policies {

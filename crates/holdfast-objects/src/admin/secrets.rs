@@ -40,7 +40,7 @@ const SECRETS: &[(&str, &str)] = &[
 /// Describes one of the cluster's secrets, without its value.
 pub struct SecretInfo {
     pub name: String,
-    /// What the secret is for.
+    /// A description of the cluster secret's purpose.
     pub about: String,
     pub replaced_ms: Option<u64>,
     /// The current step of the secret's replacement, if one is under way.

@@ -27,7 +27,7 @@ pub struct UserReport {
     pub warnings: Vec<String>,
 }
 
-/// The stamps of all policies and sound groups. A group is sound if it is enabled and has policies, none missing.
+/// The incarnations of all policies, and of the groups that are enabled and have policies, none of them missing.
 struct SoundRows {
     policies: HashMap<String, u64>,
     groups: HashMap<String, u64>,

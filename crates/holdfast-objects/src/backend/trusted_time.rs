@@ -40,10 +40,10 @@ impl Backend {
         (is_trusted || self.client.is_planted(Planted::OwnClockTrusted)).then_some(now_ms)
     }
 
-    /// When this node last wrote before its start. Replaces the trusted time, which releases before 0.4.0 lack.
+    /// When this node last wrote before its start. It reveals clock jumps if the cluster has stored no time yet.
     pub(crate) fn time_before_start(&self) -> Option<u64> {
         let written_ms = self.running_node()?.last_run_ms()?;
-        // Use at least the creation of the first bucket, because a cluster stores no trusted time before it has one.
+        // Use at least the first bucket's creation time, because a cluster stores no clock reading before that.
         let first_bucket_ms = self.client.registry().buckets().map(|bucket| bucket.created_ms).min();
         Some(written_ms.max(first_bucket_ms?))
     }

@@ -138,7 +138,7 @@ pub(crate) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> Backend
     let copies = new.n.unwrap_or(LOCKED_COPIES_MIN);
     check_settings(new.versioning, new.default_retention, new.conflict, copies)?;
     let layout = backend.server.node().map(|node| node.layout());
-    // Check with the id of the empty name, for which the layout names no erasure code, as for any new bucket.
+    // Check under a dummy bucket id, for which the layout names no erasure code, as for any new bucket.
     check_code(layout.as_deref(), &new.settings(bucket_id("", 0), 1))
 }
 

@@ -83,7 +83,7 @@ impl KeyReplacement {
             }
             _ => {}
         }
-        // A key that the cluster stores is replicated to every member, so no file needs checking.
+        // A master key that the cluster stores itself is on every member, so no key file needs checking.
         if !self.gives_up && reports().all(|report| report.first.is_none() && report.state == MasterKeyState::Usable) {
             return Ok(());
         }

@@ -21,7 +21,7 @@ pub enum RequestError {
         what_to_do: &'static str,
     },
     Failed(OperationError),
-    /// One step of several has failed, and earlier steps may have changed something.
+    /// A change that needs several writes has failed partway, so some of them may have taken effect.
     Unfinished {
         cause: Box<RequestError>,
         what_to_do: &'static str,

@@ -1,14 +1,14 @@
-//! Migrates the changed tags and ACLs of a bucket from side records in `_beside` into the objects' own records
-//! (rule V6). An *entry* is what a side record holds for one sibling.
+//! Migrates the changed tags and ACLs of a bucket from side records in `_beside` into the objects' own records (rule
+//! V6). An *entry* is what a side record holds for one sibling.
 //!
-//! The bucket's row says how far the move is ([`AttributeStore`]). A bucket begins it with its first amendment or with
+//! The bucket's row has the migration's state ([`AttributeStore`]). A bucket begins it with its first amendment or with
 //! versioning. This job begins it for the other buckets that may have entries.
 //!
-//! **Invariant**: readers stop reading entries only after a walk that met no failure, while all members were up and held
-//! no hints. The walk fills only headers that no client has amended, so it never undoes a change. All listings and
+//! **Invariant**: readers stop reading entries only after a pass that met no failure, while all members were up and
+//! held no hints. The pass fills only headers that no client has amended, so it never undoes a change. All listings and
 //! deletions rest on confirmed reads (rule J1).
 //!
-//! **Weak**: a walk keeps eight bytes for each key with an entry in memory.
+//! **Weak**: a pass keeps eight bytes for each key with an entry in memory.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -38,18 +38,18 @@ use crate::storage::listing::{
     VersionPosition, VersionQuery, confirmed_page_of_keys, confirmed_page_of_versions, visible_in,
 };
 
-/// How often the attribute move checks whether a bucket's next pass is due.
+/// How often the migration of side records checks whether a bucket's next pass is due.
 const POLL_MS: u64 = 30_000;
 
-/// The walk starts this many message lifetimes after the move began, so that no earlier write to a side record can
-/// still arrive (rule G1).
+/// Side records are migrated only this many message lifetimes after writing them was stopped, so that no late write to
+/// one can still arrive (rule G1).
 const MESSAGE_LIVES: u64 = 5;
 
-/// Defines an hour: side records stay that long after the move, since readers may have cached the bucket's old row. A
-/// failed pass is also retried after an hour.
+/// Defines an hour: migrated side records stay that long, since readers may have cached the bucket's old row. A failed
+/// migration pass is also retried after an hour.
 const HOURS_PER_DAY: u64 = 24;
 
-/// The final state of the attribute move, in which the bucket has no side records left.
+/// The final state of the migration of side records, in which the bucket has none left.
 const DONE: AttributeStore = AttributeStore::Moved { since_ms: 0 };
 
 pub(crate) struct AttributeMove {
@@ -57,7 +57,7 @@ pub(crate) struct AttributeMove {
     pub(crate) message_life_ms: u64,
 }
 
-/// One pass of the attribute move, which advances one bucket to its next state.
+/// One pass of the migration of side records, which advances one bucket to its next state.
 pub(crate) struct AttributeMovePass {
     name: String,
     from: AttributeStore,
@@ -65,7 +65,7 @@ pub(crate) struct AttributeMovePass {
     stage: Stage,
     /// The 64-bit hash prefixes of the keys that have side records. A side record names its object only by that hash.
     hashes: HashSet<u64>,
-    /// The keys of the last listed page that are still to be moved, or the side records still to be deleted.
+    /// The keys of the last listed page whose side records are still to be migrated, or deleted.
     keys: Vec<String>,
     due_ms: u64,
     failure: Option<OperationError>,
@@ -240,7 +240,7 @@ impl AttributeMovePass {
         ControlFlow::Break(())
     }
 
-    /// Ends the pass by writing the next state into the bucket's row, unless another node was faster.
+    /// Ends the pass by storing the next state of the side record migration, unless another node was faster.
     async fn enter(&self, backend: &Backend, bucket: &Bucket, next: AttributeStore) -> BackendResult<ControlFlow<()>> {
         let change = |row: &mut Bucket| {
             if row.versions.attributes == self.from {
@@ -312,7 +312,7 @@ fn unfinished(registry: &Registry) -> impl Iterator<Item = &Arc<Bucket>> {
     })
 }
 
-/// Whether all members are up and hold no hints. Only then is every sibling on its homes, where a walk finds it.
+/// Whether all members are up and hold no hints. Only then is every sibling on its homes, where a listing finds it.
 fn is_settled(backend: &Backend) -> bool {
     backend.server.view().members.iter().all(|member| {
         let hinted = member.facts.as_ref().map(|facts| &facts.hinted);

@@ -52,7 +52,7 @@ impl JumpDetector {
 
 pub(crate) async fn keep_time(backend: Arc<Backend>) {
     let mut jumps = JumpDetector::new(unix_ms(), Instant::now());
-    // Waits for a bucket or a stored time. The sweep needs the time even after the last bucket has been deleted.
+    // Wait for a bucket or a stored time. Garbage collection needs the time even after the last bucket is deleted.
     await_registry(&backend, |registry| {
         registry.buckets().next().is_some() || registry.setting(TIME_SETTING).is_some()
     })

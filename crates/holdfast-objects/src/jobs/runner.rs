@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::task::{self, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
-/// How long one step of a job may hold the turn, so that a unit whose nodes hang does not stall the other units.
+/// How long one step of a background pass may block the job's other passes, in case the nodes that it asks hang.
 const TURN_MAX: Duration = Duration::from_secs(2);
 
 /// Background work that is divided into named units, such as buckets or webhooks. A pass works through
@@ -52,7 +52,7 @@ pub(crate) trait Job: Send + Sync + 'static {
     /// trusted.
     fn begin(&self, name: &str, plan: &Self::Plan, at_ms: u64) -> Self::Checkpoint;
 
-    /// Does the next piece of work, and advances the checkpoint.
+    /// Runs one step of a background pass, and advances the pass's checkpoint.
     fn step(&self, checkpoint: &mut Self::Checkpoint) -> impl Future<Output = ControlFlow<()>> + Send;
 
     /// Ends a pass. Returns when the unit's next pass is due, in Unix milliseconds; 0 means at the next poll.
@@ -88,7 +88,7 @@ pub(crate) struct Runner<J: Job> {
     job: Arc<J>,
     is_mine: Assignment,
     running: RunningPasses,
-    /// The tasks of the running passes. Each returns its plan, and when the next pass of its unit is due.
+    /// The tasks of a job's running passes. Each returns its configuration, and when its next pass is due.
     pub(crate) passes: JoinSet<(J::Plan, u64)>,
     names: HashMap<task::Id, String>,
     ended: HashMap<String, (J::Plan, u64)>,
@@ -164,7 +164,7 @@ impl<J: Job> Runner<J> {
     }
 }
 
-/// Waits for the pass's turn, runs one step, and then sleeps `pause_factor` times the step's duration.
+/// Runs one step of a background pass when it is that pass's turn, then sleeps `pause_factor` times its duration.
 async fn paced<T>(turn: &tokio::sync::Mutex<()>, pause_factor: u32, step: impl Future<Output = T>) -> T {
     if pause_factor == 0 {
         return step.await;

@@ -28,7 +28,7 @@ pub(crate) fn own_shards(backend: &Backend, bucket: &Bucket) -> Vec<u16> {
     shards.filter(|shard| owner(*shard) == Some(view.node)).collect()
 }
 
-/// The member that gets a round-robin turn. Only a down member's turns move, so a restart disturbs no other member.
+/// The member that round-robin assigns to position `turn`. Only a down member's positions are reassigned.
 fn member_in_turn(is_up: &[bool], turn: usize) -> Option<usize> {
     let regular = turn.checked_rem(is_up.len())?;
     if is_up[regular] {

@@ -73,7 +73,7 @@ pub async fn move_object(backend: &Backend, caller: &Caller, wanted: ObjectMove<
     let put = WantedAction::put_with(wanted.to_key, &request).with_conditions(&free);
     let to_bucket = access::open_bucket(backend, caller, wanted.to_bucket, put).await?;
     let target = ObjectRef::new(backend, &to_bucket, wanted.to_key).with_caller(caller);
-    // Read the target only to save a useless copy. That is safe: a move has no request id, so is no retry (rule C8).
+    // Check the target key only to save a useless copy. It cannot be our own copy, as moves are no retries (rule C8).
     if !wanted.replaces && target.has_value().await? {
         return Err(MoveError::TargetExists);
     }

@@ -87,8 +87,8 @@ impl ObjectRef<'_> {
         record.write(value, options).await
     }
 
-    /// A context that covers the object if the write with the id `write` has made it, else an empty one. A round
-    /// refuses to replace what its context does not cover. Only it may refuse, as the request may be a retry (rule C8).
+    /// The causal context for replacing only the object that the write with the id `write` has made. For another object
+    /// it is empty, so the Paxos round refuses. Only the round may refuse, as the request may be a retry (rule C8).
     async fn context_of_write(self, write: &str) -> BackendResult<Context> {
         self.unjudged().copy_first().await?;
         let mut bucket = self.bucket.clone();

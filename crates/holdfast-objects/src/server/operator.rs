@@ -9,7 +9,7 @@ use holdfast_node::cluster::ClusterClient;
 pub struct Operator(());
 
 impl Operator {
-    /// The proof of an operator itself. Only the check of a caller's rights, and tests, may use this constant.
+    /// The value that proves a client to be an operator. Only the check of a caller's rights, and tests, may use it.
     pub(crate) const CHECKED: Self = Self(());
 
     /// Makes the proof for a simulator or a test. Whoever has the `ClusterClient` can do everything already.

@@ -69,7 +69,7 @@ impl<'a> NodeRuntime<'a> {
         self.0.refill_waits()
     }
 
-    /// Gives up this node's refill. It takes no `Operator`, because another member may have authorised the order.
+    /// Ends this node's stuck refill without the unreachable data. Another member may have authorised that.
     pub fn give_up_refill(self) {
         self.0.give_up_refill();
     }

@@ -98,7 +98,7 @@ pub(crate) const TOP_RANK: VersionRank = VersionRank {
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct VersionPosition {
     pub key: String,
-    /// The rank below which the key's versions continue. `None`: the listing continues after all of them.
+    /// The listing continues with the key's versions older than this one. `None`: it continues with the next key.
     pub below: Option<VersionRank>,
 }
 

@@ -42,7 +42,7 @@ pub struct WantedKey<'a> {
     pub policy: Option<&'a str>,
 }
 
-/// The names under which a role may trust an access key, each with the stamp of that user or key (rule I4).
+/// The names (`user:NAME`, `key:ID`) by which a role may trust an access key, each with its incarnation (rule I4).
 pub(crate) fn names_of(parent: &Caller) -> Vec<(String, u64)> {
     let user = (parent.user.iter()).map(|user| (format!("user:{user}"), parent.user_stamp()));
     let key = (format!("key:{}", parent.key_id()), parent.key_stamp());

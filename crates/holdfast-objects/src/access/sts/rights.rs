@@ -63,8 +63,8 @@ impl Authenticator {
         ))
     }
 
-    /// Rebuilds the client of a console session, grant or link that a temporary key has created. The future is boxed
-    /// because it is recursive: it rebuilds the parent key's client, too.
+    /// Rebuilds the client of a console session, transfer grant or share link that a temporary key has created. The
+    /// future is boxed because it is recursive: it rebuilds the parent key's client, too.
     pub(crate) fn resume_temporary<'a>(
         &'a self,
         text: &'a str,

@@ -25,12 +25,12 @@ const DELETED: &str = IDENTITY_TOMBSTONE;
 pub struct StoredRole {
     /// The role's inline policy. Empty if the role has only named policies.
     pub policy: String,
-    /// The role's named policies, each with its stamp. Older releases refuse a role that has this field (rule I7).
+    /// The role's named policies, each with its incarnation. Older releases refuse a role with this field (rule I7).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub policies: BTreeMap<String, u64>,
-    /// The clients that may assume the role, such as `key:ID` and `group:PROVIDER:GROUP`, each with its stamp.
+    /// Who may assume the role, such as `key:ID` or `group:PROVIDER:GROUP`, each with a random id of that trust.
     pub trusted: BTreeMap<String, String>,
-    /// The stamps of the trusted users and keys, by their names in `trusted`. The stamp 0 of a name's first holder is
+    /// The incarnations of the users and keys that the role trusts, by their names in `trusted`. The first one (0) is
     /// left out, so older releases refuse only a role that trusts a re-created user or key (rule I4).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub trusted_lives: BTreeMap<String, u64>,
@@ -45,7 +45,7 @@ impl StoredRole {
         self.until_s.is_none_or(|until_s| now_s < until_s)
     }
 
-    /// The stamp of the role's trust in the client `who`, if any. `life` is the stamp of that user or key, else 0.
+    /// The id of the role's trust in `who`, if it trusts this incarnation (`life`) of that user or key. Others use 0.
     pub(crate) fn trust_in(&self, who: &str, life: u64) -> Option<&String> {
         let trusted_life = self.trusted_lives.get(who).copied().unwrap_or(0);
         self.trusted.get(who).filter(|_| trusted_life == life)
@@ -87,7 +87,7 @@ pub async fn list(client: &ClusterClient, start: &str) -> Result<Vec<(String, Op
         .collect()
 }
 
-/// Creates or replaces a role. Clients that it still trusts keep their stamps, and so their keys.
+/// Creates or replaces a role. The temporary keys of clients that it still trusts stay valid.
 pub(crate) async fn set(backend: &Backend, _: Operator, name: &str, role: StoredRole) -> RequestResult<()> {
     let role = with_new_stamps(role)?;
     let change = |stored: Option<&Arc<str>>| {

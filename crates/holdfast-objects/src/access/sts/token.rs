@@ -26,12 +26,12 @@ const DETAILS_OVERHEAD_BYTES: usize = 48;
 /// Session tokens with more characters are refused without being decoded.
 pub const TOKEN_CHARS_MAX: usize = 6 * 1024;
 
-/// The name of a role or provider, with a random stamp that distinguishes it from a re-created one of that name.
+/// The name of a role or identity provider, with a random id that distinguishes it from a re-created one.
 pub type Stamped = [String; 2];
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyOrigin {
-    /// The temporary key was issued to an access key, whose ticket this is.
+    /// The temporary key was issued to an access key. The text is that key's revocable name (`access/tickets.rs`).
     Parent(String),
     Web {
         provider: Stamped,
@@ -48,7 +48,7 @@ pub struct SessionToken {
     pub origin: KeyOrigin,
     /// The roles that the temporary key has assumed. If empty, it has its parent's rights, or only `named_policies`.
     pub roles: Vec<Stamped>,
-    /// The policies that are named like the groups of the ID token, each with its stamp.
+    /// The policies that are named like the groups of the ID token, each with its incarnation.
     pub named_policies: BTreeMap<String, u64>,
     pub policy: Option<String>,
     /// The token's encrypted part. `None` in a token of release 0.2.0, which also ignores this part when it reads.
@@ -61,7 +61,7 @@ pub(crate) struct TokenDetails {
     pub(crate) issued_s: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) claims: Option<CarriedClaims>,
-    /// If the client asked for one role: the policies with a `Deny` that its groups name, each with its stamp.
+    /// If the client asked for one role: the `Deny` policies that its ID token's groups name, with incarnations.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) denials_of: BTreeMap<String, u64>,
 }

@@ -39,7 +39,7 @@ pub struct IdentityChange {
     pub labels: Option<Labels>,
 }
 
-/// The policies and groups that a change attaches, each with its stamp.
+/// The policies and groups that a change of a user or group attaches, each with its incarnation.
 #[derive(Default)]
 pub(super) struct Targets {
     pub(super) policies: BTreeMap<String, u64>,

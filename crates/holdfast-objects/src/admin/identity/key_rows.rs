@@ -34,7 +34,7 @@ pub(super) fn named_like_user(id: &str) -> AdminError {
     RequestError::conflict("key_exists", message, "choose another id").into()
 }
 
-/// Stores a new access key. The caller must already have set the stamp of the key's user in it.
+/// Stores a new access key, which must already name the incarnation of its user.
 pub(in crate::admin) async fn insert(
     backend: &Backend,
     key: AccessKey,
@@ -77,8 +77,8 @@ pub(in crate::admin) async fn insert(
     settle(backend, stored).await
 }
 
-/// Replaces a deleted key with a new key of the same id. The new stamp ends the old key's sessions, links and role
-/// trusts (rule I4), and voids the record of who created it.
+/// Replaces a deleted access key with a new incarnation of the same id. That ends the old key's sessions, links and
+/// role trusts (rule I4), and voids the record of who created it.
 async fn replace_dead(backend: &Backend, dead: &AccessKey, mut key: AccessKey) -> AdminResult<AccessKey> {
     key.identity.get_or_insert_default().stamp = rows::later_stamp();
     let replace = |stored: Option<AccessKey>| {
@@ -117,8 +117,8 @@ pub(super) async fn align_keys(backend: &Backend, user: &str) -> AdminResult<boo
     Ok(true)
 }
 
-/// Deletes a key of an earlier user, and rewrites one of a user with a row so that older gateways refuse it (rule I7).
-/// Returns `None` if the key is gone.
+/// Deletes an access key whose user was deleted. If its user has a registry row, rewrites the key so that older
+/// gateways, which ignore users' policies, refuse it (rule I7). Returns `None` if the key is gone.
 async fn align(backend: &Backend, key: &AccessKey, row: &Row<StoredUser>) -> AdminResult<Option<AccessKey>> {
     let add_identity = |key: &mut AccessKey| -> AdminResult<()> {
         key.identity.get_or_insert_default();

@@ -248,7 +248,7 @@ impl Identities<'_> {
     }
 }
 
-/// Stores the user's stamp in a key. A key that needs no `identity` gets none, so that older releases accept it.
+/// Stores its user's incarnation in an access key. Adds no needless `identity` field, which older releases refuse.
 fn stamp_for(key: &mut AccessKey, user: Option<&StoredUser>) {
     let row = user.filter(|user| **user != StoredUser::implied_tenant());
     let mut identity = key.identity.take().unwrap_or_default();

@@ -146,8 +146,8 @@ pub(super) fn remove_references(references: &mut BTreeMap<String, u64>, lost: &B
     references.retain(|name, stamp| lost.get(name) != Some(&*stamp));
 }
 
-/// Marks a policy or group for deletion, and returns the mark's token. The token of a concurrent or crashed deletion is
-/// kept: references that were confirmed before that token are stored by now, and later ones clear it.
+/// Marks a policy or group as being deleted, and returns the mark's random token. A concurrent or crashed deletion's
+/// token is kept: attachments confirmed before it are stored by now, and later ones clear it.
 pub(super) async fn mark<T: Target>(backend: &Backend, name: &str, stamp: u64) -> AdminResult<u64> {
     let token = random_u64();
     let mark = |row: Row<T>| -> AdminResult<Row<T>> {

@@ -112,7 +112,7 @@ pub(super) async fn require_room<T: Stored>(backend: &Backend, name: &str) -> Ad
     Ok(())
 }
 
-/// Draws the random stamp for a reused name. Only a name's first holder has the stamp 0 (rule I4).
+/// Draws the random incarnation of a re-created user, group, policy or key. Only the first one is 0 (rule I4).
 pub(super) fn later_stamp() -> u64 {
     random_u64().max(1)
 }

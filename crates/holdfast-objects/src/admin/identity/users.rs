@@ -102,7 +102,7 @@ impl Identities<'_> {
             rows::change::<StoredUser>(self.backend, name, &create).await?.after,
             name,
         )?;
-        // Check the name again: a key with this name as its id or its implied tenant may have been created meanwhile.
+        // Check the new user's name again: an access key with that id or that user may have been created meanwhile.
         if let Err(taken @ AdminError::Invalid(_)) = self.require_free_name(name).await {
             self.write_tombstone(name, user.stamp).await.map_err(unfinished)?;
             return Err(taken);
@@ -126,7 +126,7 @@ impl Identities<'_> {
                 if self.is_implied(name).await? {
                     return Err(exists());
                 }
-                // A deleted key shows that a tenant without a row once had the name, which roles may still trust.
+                // A deleted access key shows that a user without a row once had the name, which roles may still trust.
                 let was_its_key = |key: &AccessKey| key.user.as_deref() == Some(name);
                 keys_where(self.backend, &was_its_key).await?.is_empty()
             }
@@ -162,7 +162,7 @@ impl Identities<'_> {
         let changed = rows::change::<StoredUser>(self.backend, name, &edit).await?;
         let [before, after] =
             [changed.before, changed.after].map(|row| row.live().unwrap_or_else(StoredUser::implied_tenant));
-        // Only a tenant with stamp 0 has keys older than its row. Each change updates them, so a retry completes that.
+        // Only a tenant's first incarnation has keys older than its row. Each change updates them, so retries do, too.
         if after.kind == UserKind::Tenant && after.stamp == 0 {
             align_keys(self.backend, name).await.map_err(unfinished)?;
         }
@@ -200,7 +200,7 @@ impl Identities<'_> {
         Ok(warnings.collect())
     }
 
-    /// Deletes the row of the user with this stamp. A later user of the same name stays as it is.
+    /// Deletes the registry row of this incarnation of a user. A re-created user of the same name stays.
     async fn write_tombstone(&self, name: &str, stamp: u64) -> AdminResult<()> {
         let delete = |row: Row<StoredUser>| -> AdminResult<Row<StoredUser>> {
             Ok(match row {

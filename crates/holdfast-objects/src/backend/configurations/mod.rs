@@ -76,8 +76,8 @@ impl Backend {
         let name = bucket_setting_name(bucket.settings.id, kind.name);
         let set = self.client.change_setting(&name, |_| document.map(Arc::from));
         if used_feature.is_some() {
-            // The feature's bit must hold everywhere, too. Both rows may wait for leases to expire, so they
-            // wait concurrently.
+            // Every server must also see the bucket's flag for this feature. Both registry writes may wait for leases
+            // to expire, so they run concurrently.
             let confirm = Box::pin(self.client.change_bucket_access(bucket, |_| {}));
             let (set, confirmed) = tokio::join!(set, confirm);
             set.and(confirmed)?;

@@ -194,7 +194,7 @@ impl fmt::Display for Lockout {
 /// The rights of a key's user, or why the key is locked out. `None`: it has no user, or a tenant without a row.
 pub(crate) type RightsOfKey = Result<Option<Arc<UserRights>>, Lockout>;
 
-/// The result of looking up a user's name: the user's stamp, its kind, and its rights or lockout.
+/// The result of looking up a user's name: its incarnation, its kind, and its rights or why it has none.
 pub(super) struct ResolvedUser {
     stamp: u64,
     kind: UserKind,
@@ -211,8 +211,8 @@ impl ResolvedUser {
         Self { stamp, kind, rights }
     }
 
-    /// The user's rights for `key`. Locks out a key of another holder of the user's name (rule I4), and a key without
-    /// an `identity` unless the user is a tenant.
+    /// The user's rights for an access key. Refuses a key of a deleted user of the same name (rule I4), and a key
+    /// without the `identity` field unless the user is a tenant.
     pub(super) fn rights_of_key(&self, key: &AccessKey) -> RightsOfKey {
         if key.user_stamp() != self.stamp || (key.identity.is_none() && self.kind != UserKind::Tenant) {
             return Err(Lockout::DeletedUser);

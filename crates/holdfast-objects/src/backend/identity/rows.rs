@@ -42,7 +42,7 @@ pub struct Labels {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Grants {
-    /// The names of attached policies, each with its stamp.
+    /// The names of the attached policies, each with its incarnation.
     pub policies: BTreeMap<String, u64>,
     /// The names of inline policies, each with its text in AWS's dialect.
     pub inline: BTreeMap<String, String>,
@@ -83,7 +83,7 @@ pub struct StoredUser {
     pub kind: UserKind,
     pub is_enabled: bool,
     pub grants: Grants,
-    /// The names of the user's groups, each with its stamp.
+    /// The names of the user's groups, each with its incarnation.
     pub groups: BTreeMap<String, u64>,
     /// A policy in AWS's dialect that must allow every request of the user's keys, too.
     pub boundary: Option<String>,
@@ -222,7 +222,7 @@ impl KeyDetails {
             .unwrap_or_default()
     }
 
-    /// Stores the details in a key. Empty ones add no `identity`, so older releases can still read the key (rule I7).
+    /// Stores the details in an access key. Empty ones add no field, so older releases can still read it (rule I7).
     pub fn store_in(&self, key: &mut AccessKey) {
         let text = (*self != Self::default()).then(|| Arc::<str>::from(json!(self).to_string()));
         if text.is_some() || key.identity.is_some() {

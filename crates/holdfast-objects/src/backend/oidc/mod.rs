@@ -9,8 +9,8 @@ use holdfast_core::wire::request::ReadFault;
 use holdfast_node::random::random_bytes;
 use serde::de::DeserializeOwned;
 
-/// A random stamp that distinguishes a provider or a role's trust from an earlier one of the same name, so that the
-/// temporary keys of the earlier one stay revoked.
+/// A random id that distinguishes an identity provider, or a role's trust in a client, from an earlier one of the same
+/// name, so that the temporary keys of the earlier one stay revoked.
 pub(crate) fn new_stamp() -> String {
     holdfast_s3::encoding::binary::hex(&random_bytes::<8>())
 }

@@ -19,8 +19,8 @@ use crate::server::Operator;
 pub(crate) const SETTING: &str = "oidc/providers";
 /// The prefix of the settings that mark providers as deleted, so that no restore brings one back (rule M9).
 pub(crate) const DELETED_PREFIX: &str = "oidc/deleted/";
-/// Begins the stamp of a provider that was set since release 0.3.0, whose tokens are checked strictly. It is no field,
-/// because older servers refuse all providers if one has a field that they do not know.
+/// Prefixes the random id of an identity provider set since release 0.3.0, whose tokens are checked strictly. It is no
+/// field, because older servers refuse all providers if one has a field that they do not know.
 const STRICT: &str = "s";
 
 /// The configuration of an OpenID Connect provider.

@@ -66,7 +66,7 @@ pub(crate) enum SideIndex {
     Listed(BTreeSet<String>),
     /// Any key may have side records, so each one is looked up.
     Unknown,
-    /// Any key may have side records. They are read by salvage reads, so they may be outdated or missing.
+    /// Any key may have side records. They are read without a quorum, so they may be outdated or missing.
     Salvaged,
 }
 
@@ -141,7 +141,7 @@ impl RecordRef<'_> {
             return Ok(ChangedValues(None, PhantomData));
         }
         match Box::pin(self.side_record(A::FIELD)).await {
-            // The side records' hidden bucket may be missing if this bucket got ACLs only after it began to amend.
+            // The hidden bucket of side records may not exist if this bucket got ACLs only after it stopped using them.
             Err(OperationError::NoHiddenBucket(_)) if self.bucket.versions.attributes != AttributeStore::Beside => {
                 Ok(ChangedValues(None, PhantomData))
             }
@@ -180,8 +180,8 @@ impl RecordRef<'_> {
         Ok(entries.ok_or(ReadFault::Damaged)?)
     }
 
-    /// Begins the bucket's move, which must precede its first amendment. A server of release 0.3.0 or 0.4.0 would
-    /// otherwise go on writing side records, and readers ignore those of an amended sibling.
+    /// Stops all writes of the bucket's side records, which must precede its first amendment. A server of release 0.3.0
+    /// or 0.4.0 would otherwise go on writing them, and readers ignore those of an amended sibling.
     pub(crate) async fn close_side_records(self) -> BackendResult<()> {
         let now_ms = unix_ms();
         match self.bucket.versions.attributes {

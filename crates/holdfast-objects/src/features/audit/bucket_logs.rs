@@ -95,7 +95,7 @@ struct LogObject {
     of_strangers: String,
 }
 
-/// Whether the bucket's owner had no say in a request: it failed, or needed no right that the owner gave its client.
+/// Whether outsiders can cause this log record: it is unsigned, or another user's that failed or hit a public bucket.
 fn is_of_stranger(backend: &Backend, source: &Bucket, record: &AuditRecord) -> bool {
     let owner = source.access.ownership.user.as_deref().unwrap_or_default();
     let is_own = record.user == owner || record.front_end == JOB;

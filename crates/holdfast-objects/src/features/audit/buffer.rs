@@ -53,7 +53,7 @@ impl AuditEntry {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AuditCertainty {
     Unwanted,
-    /// Undecided, because a gateway lacked the current audit setting. The writer reads the setting, and decides.
+    /// A gateway did not know whether the audit log wants the record. The task that stores records decides.
     Unknown,
     Wanted,
 }
@@ -127,7 +127,7 @@ impl AuditBuffer {
         let was_empty = intake.is_empty();
         match share.filter(|_| !is_stranger || intake.admits_stranger(&record.address)) {
             Some(share) => {
-                // Only breaks ties between timestamps. If the clock was set back further, the timestamps follow it.
+                // Keeps audit timestamps unique by adding 1 µs, but follows a clock that was set back by 1 ms or more.
                 let is_tie = last_us.checked_sub(now_us).is_some_and(|ahead_us| ahead_us < 1_000);
                 *last_us = if is_tie { *last_us + 1 } else { now_us };
                 entry.at_us = *last_us;

@@ -26,7 +26,7 @@ use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{page_of_keys, visible_in};
 use crate::storage::queue::StoredEntry;
 
-/// The name of the audit jobs' unit of work. No webhook can have it, so the unit shares no assignment with one.
+/// The name that is hashed to assign the audit jobs to a node. It differs from every webhook's name.
 const UNIT: &str = "(audit)";
 /// How often the delivering node polls for new audit batches, because writers do not notify it.
 const POLL_EVERY: Duration = Duration::from_secs(1);

@@ -89,7 +89,7 @@ pub async fn search(backend: &Backend, caller: &Caller, query: &AuditQuery) -> R
 async fn own_bucket(backend: &Backend, caller: &Caller, name: &str) -> BackendResult<Arc<Bucket>> {
     let wanted = WantedAction::on_bucket(LOGGING.put_action);
     let bucket = access::open_bucket(backend, caller, name, wanted).await?.into_row();
-    // In a user's bucket, a key without a user is a guest, unless it has the right without the bucket's policy.
+    // A key without a user may search a user's bucket only if it has the right without the bucket's policy.
     let is_guest = match (&caller.user, &bucket.access.ownership.user) {
         (None, Some(_)) if !caller.role_policies.is_empty() => true,
         (None, Some(_)) => access::rule(backend, caller, name, None, wanted)? != Ruling::Allowed,
@@ -195,7 +195,7 @@ impl<'a> AuditScan<'a> {
     }
 
     fn take(&mut self, batch: ListedBatch, lines: &str) {
-        // Batches that the previous page has begun cost no budget, so that every page ends earlier than the one before.
+        // Audit batches that the previous page has partly returned are not charged, so every page makes progress.
         if batch.name.newest_us + 1 < self.until_us {
             self.cost += 1 + usize::from(batch.may_match) * READ_COST + lines.len() / 1024;
         }

@@ -90,7 +90,7 @@ pub(super) struct SavedRole {
     pub(super) policy: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) policies: References,
-    /// Whom the role trusts, without stamps, because a cluster accepts only the temporary keys that it has issued.
+    /// Who may assume the role. The trusts' random ids are not saved: temporary keys work only in their own cluster.
     pub(super) trusts: BTreeSet<String>,
     duration_s_max: u64,
     until_s: Option<u64>,
@@ -359,7 +359,7 @@ impl SavedRole {
         }
     }
 
-    /// The role to store. `users` maps those of the backup's users that have a row to their stamps in this cluster.
+    /// The role to store. `users` maps the backup's users that have a registry row to their incarnations here.
     pub(super) fn restored(&self, policies: Stamps, users: &Stamps) -> StoredRole {
         let later_life = |who: &String| {
             let stamp = *users.get(who.strip_prefix("user:")?)?;

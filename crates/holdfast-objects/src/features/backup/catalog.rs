@@ -40,7 +40,7 @@ const KEPT: &[&str] = &[
 ];
 
 const LEFT_OUT: &[&str] = &[
-    // A backup leaves out the cluster's own secrets, on which its sessions and tickets depend.
+    // A backup leaves out the cluster's own secrets, on which its sessions and share links depend.
     "encryption/cluster-keys",
     "replaced/",
     "secret/admin-token",
@@ -79,7 +79,7 @@ enum Saved {
         is_self_acting: bool,
         is_local: bool,
     },
-    /// In the backup's receipt, which the client writes from the layout.
+    /// The property is saved in the backup's receipt file, which the client writes from the layout.
     Receipt,
     Nowhere,
 }

@@ -1,7 +1,7 @@
-//! The part of a backup that has users, groups and named policies, and the fingerprints by which two clusters compare them.
+//! The users, groups and named policies of a backup, and the fingerprints by which two clusters compare them.
 //!
-//! **Invariant**: the document has no stamps, because they mean nothing in another cluster. A reference that dangles is
-//! saved as such, so that its holder stays locked out after a restore (rule I3).
+//! **Invariant**: the document has no incarnation numbers, because they mean nothing in another cluster. A reference
+//! that dangles is saved as such, so that its holder stays locked out after a restore (rule I3).
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ use crate::error::RequestResult;
 
 /// The names of attached policies or groups, each with `false` if the attached one has been deleted since.
 pub(super) type References = BTreeMap<String, bool>;
-/// Names of users, groups, policies or keys, each with the stamp that tells it from earlier namesakes in a cluster.
+/// Names of users, groups, policies or keys, each with its *stamp*: the number of its incarnation in a cluster.
 pub(super) type Stamps = BTreeMap<String, u64>;
 
 /// The policies, groups and users in a backup. `None` stands for one that was deleted.
@@ -119,7 +119,7 @@ impl IdentityRows {
         }
     }
 
-    /// The stamp of a user, which is 0 for a user without a row. `None` if the user was deleted.
+    /// The incarnation of a user, which is 0 for a user without a registry row. `None` if the user was deleted.
     pub(super) fn user_stamp(&self, name: &str) -> Option<u64> {
         match self.users.get(name) {
             Some(Row::Live(user)) => Some(user.stamp),
@@ -340,7 +340,7 @@ impl SavedUser {
         }
     }
 
-    /// Whether the user has exactly the rights of a tenant without a row.
+    /// Whether the user has exactly the default rights: an enabled tenant with only the policy `full-access`.
     fn is_unrestricted_tenant(&self) -> bool {
         !self.is_shared
             && self.is_enabled

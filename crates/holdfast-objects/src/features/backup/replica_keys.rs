@@ -90,7 +90,8 @@ pub(super) fn scope_of_copy(key: &AccessKey, translation: &Translation<'_>) -> O
     .ok()
 }
 
-/// Confines a key to `scope`. An existing boundary needs a `Deny`; otherwise an `Allow` keeps buckets listable.
+/// Builds a permissions boundary that confines an access key to `scope`. Adds a `Deny` to an existing boundary; a new
+/// one uses an `Allow`, which keeps buckets listable.
 fn confined(boundary: Option<&str>, id: &str, scope: &BTreeSet<String>) -> Option<String> {
     let Some(boundary) = boundary else {
         let allow = json!({"Sid": id, "Effect": "Allow", "Action": "s3:*", "Resource": scope});
@@ -123,7 +124,7 @@ fn copy_of(
         return Err(invalid_document(format!("the key {id:?} is malformed")));
     }
     saved.boundary = boundary;
-    // Only the origin may change a copied key. Its MinIO policy is dropped: it is untranslated, and a row is small.
+    // Only the origin may change a copied access key. Drop its unadapted MinIO policy text, as registry rows are small.
     (saved.is_self_managed, saved.minio_policy) = (false, None);
     let parse = |text: &str| {
         AccessPolicy::stored(text, PolicyHolder::AccessKey)
@@ -150,7 +151,7 @@ fn other_user(id: &str, user: &str) -> RequestError {
     )
 }
 
-/// Keeps a copied key's stamp, unless the origin has reused the id: a new one ends old sessions and trusts (rule I4).
+/// Keeps a copied access key's incarnation. If the origin has reused the id, a new one ends old sessions (rule I4).
 fn keep_life(old: &AccessKey, new: &mut AccessKey) {
     if old.created_ms != new.created_ms {
         new.identity.get_or_insert_default().stamp = random_u64().max(1);
@@ -173,7 +174,7 @@ pub(super) fn plan_keys(
     for key in here.keys.iter().filter(|key| is_live(key)) {
         match (scope_of_copy(key, translation), offered.get(&key.id)) {
             (Some(_), Some(None)) => copies.push(AccessKeyCopy::with_state(key, KeyState::Deleted)),
-            // Refuses to skip a key that was copied earlier, which would keep rights that the origin may have revoked.
+            // A copied access key must be copied again, or it would keep rights that the origin has revoked.
             (Some(scope), None) if scope.contains(&arn) && key.state == KeyState::Enabled => {
                 let message = format!("the key {} was copied earlier, and would not be updated", key.id);
                 return Err(RequestError::conflict(

@@ -93,7 +93,7 @@ pub async fn copy(
             backend.configuration_document(bucket, kind).await?,
             definition.configuration(kind),
         );
-        // Keeps the replica's exemption from dropping leading slashes, or it could not serve keys that begin with one.
+        // Keep the replica's opt-out from stripping keys' leading slashes, or it could not serve keys such as `/a`.
         if kind.name == COMPATIBILITY.name && new.is_none() && backend.drops_leading_slashes(None).await? {
             continue;
         }

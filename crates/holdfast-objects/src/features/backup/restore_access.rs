@@ -162,7 +162,7 @@ async fn distrust_other_providers(
         let theirs = saved.providers.get(&name).and_then(Option::as_ref);
         let difference = match theirs.filter(|it| it.takes_tokens_of(&here.config)) {
             None => "has another issuer or client id",
-            // The provider counts as different, because the policies that its groups name may deny what a role allows.
+            // An identity provider that maps no groups to policies here differs: those policies may limit a role.
             Some(it) if it.groups_name_policies && !here.config.groups_name_policies => "lets no group name a policy",
             Some(_) => continue,
         };
@@ -192,8 +192,8 @@ async fn other_naming_provider(backend: &Backend, saved: &SavedAccess) -> Reques
     Ok(None)
 }
 
-/// The tenants that have live keys or buckets here, but none of the backup's keys. A tenant without a row can be
-/// recognised only by its keys. Restored buckets are ignored, because `--bucket` restores a bucket without its owner's keys.
+/// The tenants that have live access keys or buckets here, but none of the backup's keys, and so are mere namesakes of
+/// its tenants. Restored buckets are ignored, because `--bucket` restores a bucket without its owner's keys.
 fn other_tenants(saved: &SavedAccess, here: &RegistryContents, found: &Counterparts) -> BTreeSet<String> {
     let is_restored =
         |bucket: &Bucket| (here.values).contains_key(&bucket_setting_name(bucket.settings.id, RESTORE_SETTING));

@@ -170,7 +170,7 @@ pub async fn finish(backend: &Backend, _: Operator, name: &str, abandons: bool) 
             ));
         }
     };
-    // A repeated `finish` fences again, as the first may have failed before every server knew of the fence.
+    // Finishing a restore again repeats the fence, as the first attempt may have failed before every server knew of it.
     let bucket = fence(backend, &bucket, ImportState::Finished).await?;
     if is_restoring {
         info!(bucket = name, abandoned = claim.is_abandoned, "a restore has ended");

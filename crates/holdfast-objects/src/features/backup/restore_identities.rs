@@ -24,7 +24,7 @@ use crate::error::{RequestError, RequestResult};
 use crate::features::imports::state::RESTORE_SETTING;
 use crate::features::quotas::users::SETTING_PREFIX as QUOTA_PREFIX;
 
-/// The policies, groups and users of this cluster that match those of the backup, with their stamps here.
+/// The policies, groups and users of this cluster that match those of the backup, with their incarnations here.
 #[derive(Default)]
 pub(super) struct Counterparts {
     pub(super) policies: Stamps,
@@ -53,12 +53,12 @@ struct Comparison {
     theirs: Fingerprints,
 }
 
-/// A stamp that no row has, so that whoever holds a reference with it is locked out (rule I3).
+/// An incarnation that no policy or group has, so that a user or role that refers to it is locked out (rule I3).
 pub(super) fn dangling_stamp() -> u64 {
     random_u64().max(1)
 }
 
-/// Resolves references to policies or groups to their stamps here, or says why their holder must be left out.
+/// Resolves a backup's references to policies or groups to incarnations here, or says why their holder is not restored.
 fn resolve(kind: &str, references: &References, counterparts: &Stamps) -> Result<Stamps, String> {
     let mut stamps = Stamps::new();
     for (name, is_intact) in references {
@@ -91,7 +91,7 @@ async fn create_row(client: &ClusterClient, setting: String, text: String) -> Re
     Ok(())
 }
 
-/// Adds the restored names to `stamps`. Each row is the first of its name in this cluster, so it has the stamp 0.
+/// Adds the names of restored rows to `stamps`, with incarnation 0, as each is the first of its name in this cluster.
 fn with_added(stamps: &mut Stamps, kind: &str, added: &BTreeSet<String>) {
     let names = added
         .iter()
@@ -261,8 +261,8 @@ impl<'a> IdentityRestore<'a> {
         }
     }
 
-    /// The names that keys, quotas and buckets use here, each with `true` if it only owns buckets that were restored
-    /// before their tenant.
+    /// The user names that access keys, quotas and buckets already use in this cluster. `true` marks a name that only
+    /// owns restored buckets, which the restored user may adopt.
     fn taken_names(&self) -> BTreeMap<&'a str, bool> {
         let here = self.here;
         let mut taken = BTreeMap::from([(self.root_key_id, false)]);

@@ -19,12 +19,12 @@ use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::queue::queue_entry;
 
-/// The most buckets in a stored backlog, so that it fits 16 KiB of headers together with the failure's text.
+/// The most buckets in a webhook's stored count of waiting events, which must fit 16 KiB of headers with an error text.
 const BUCKETS_STORED_MAX: usize = 80;
 const FAILURE_CHARS_MAX: usize = 300;
 /// The most buckets that one webhook marks as full, because their names must fit into one setting.
 const FULL_BUCKETS_MAX: usize = 400;
-/// A full bucket accepts writes again at this percentage of its limit. The hysteresis keeps it from flapping.
+/// A bucket with a full event queue accepts writes again at this percentage of the limit, so that it does not flap.
 const REOPENS_AT_PERCENT: u64 = 90;
 
 /// The events that wait for one webhook.
@@ -42,7 +42,7 @@ pub struct WebhookBacklog {
 pub struct BucketBacklog {
     pub waiting: u64,
     pub oldest_ms: u64,
-    /// Whether the backlog is at its limit, so that the bucket refuses writes that would add an event.
+    /// Whether so many events wait for the webhook that the bucket refuses writes that would add one.
     pub is_full: bool,
 }
 
@@ -96,12 +96,12 @@ impl WebhookBacklog {
     }
 }
 
-/// The key of a webhook's stored backlog. It lies in no webhook's queue, because no webhook has an empty name.
+/// The key that stores a webhook's count of waiting events. It lies in no queue, as no webhook has an empty name.
 fn backlog_key(webhook: &str) -> String {
     format!("/backlog/{webhook}")
 }
 
-/// Stores the backlog, with only the largest buckets if there are many.
+/// Stores how many events wait for a webhook. Of many buckets, it names only those with the most events.
 pub(crate) async fn publish_backlog(backend: &Backend, webhook: &str, backlog: &WebhookBacklog) -> BackendResult<()> {
     let key = backlog_key(webhook);
     if backlog.buckets.is_empty() {

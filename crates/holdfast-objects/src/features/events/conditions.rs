@@ -1,5 +1,4 @@
-//! Sums the backlogs of the webhooks that this node delivers into its conditions, so that they show
-//! in the status of every node.
+//! Reports the late events of this node's webhooks as health conditions, which the status of every node shows.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +8,7 @@ use super::backlog::WebhookBacklog;
 use super::{EVENT_QUEUE_FULL, EVENTS_WAITING};
 use crate::backend::Backend;
 
-/// The backlog of each webhook that has late events.
+/// The counts of undelivered events, for each webhook that has late ones.
 #[derive(Default)]
 pub(super) struct EventConditions(Mutex<BTreeMap<String, WebhookBacklog>>);
 

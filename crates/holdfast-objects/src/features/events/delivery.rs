@@ -76,7 +76,7 @@ impl Job for EventDelivery {
     const PAUSE_FACTOR: u32 = 0;
 
     type Plan = ();
-    /// The checkpoint is only the webhook's name, because the stored queue itself records what is left to send.
+    /// Event delivery needs only the webhook's name as its checkpoint, because the queue records what is left to send.
     type Checkpoint = String;
 
     fn units(&self) -> Vec<(String, ())> {
@@ -202,7 +202,7 @@ impl Delivery<'_> {
     }
 
     async fn scan_forever(&self) {
-        // The backlog that this node last published. It starts as `None`, because another node's may still be stored.
+        // The last published count of waiting events. It starts as `None`, as another node's may still be stored.
         let mut published: Option<WebhookBacklog> = None;
         let mut last_whole: Option<(Instant, Duration)> = None;
         loop {
@@ -262,8 +262,8 @@ impl Delivery<'_> {
         Ok(backlog)
     }
 
-    /// Publishes the backlog that a whole scan has counted: to the status, to REST, and to the writers of full
-    /// buckets.
+    /// Publishes a full scan's count of a webhook's waiting events: to the status, to REST, and to the servers, which
+    /// refuse writes to buckets with too many.
     async fn report(&self, mut backlog: WebhookBacklog, published: &mut Option<WebhookBacklog>) -> BackendResult<()> {
         let (backend, name) = (self.backend, self.name);
         let client = &backend.client;

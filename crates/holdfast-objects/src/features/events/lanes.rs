@@ -11,17 +11,17 @@ use std::time::{Duration, Instant};
 
 use super::QueuedEvent;
 
-/// The most concurrent requests to one webhook receiver, beyond the one that each track may always have.
+/// The most concurrent requests to a webhook. Each bucket may always add one first attempt and one retry.
 const SHARED_REQUESTS: usize = 32;
 /// The most concurrent requests to one webhook. It bounds the sockets if the receiver hangs for very many buckets.
 const REQUESTS_MAX: usize = 256;
-/// The most events in memory for each kind of track. Lanes share them equally, within the `TRACK_EVENTS_*` bounds.
+/// The most first attempts, and the most retries, of events in memory. Buckets share them within `TRACK_EVENTS_*`.
 const HELD_EVENTS: usize = 8_192;
 const TRACK_EVENTS_MIN: usize = 16;
 const TRACK_EVENTS_MAX: usize = 512;
 const FIRST_RETRY_AFTER: Duration = Duration::from_millis(500);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(15);
-/// After this many failed deliveries in a row, only one batch of a bucket's backlog is tried per `RETRY_AFTER_MAX`.
+/// After this many failed deliveries in a row, only one batch of a bucket's events is tried per `RETRY_AFTER_MAX`.
 const FAILURES_BEFORE_BACKOFF: u32 = 32;
 /// How long a confirmed event's key is remembered, because a listing that began earlier may still return it.
 const RELEASED_KEPT_FOR: Duration = Duration::from_secs(10);
@@ -32,9 +32,9 @@ const RETRIES: usize = 1;
 #[derive(Default)]
 pub(super) struct EventLanes {
     lanes: BTreeMap<String, Lane>,
-    /// The keys of the events that are in a lane or being sent.
+    /// The queue keys of the events that wait in memory or are being sent.
     held: HashSet<String>,
-    /// The keys of the events that recently left their lanes, so that a slow listing does not add them again.
+    /// The queue keys of the events recently dropped from memory, so that a slow listing does not add them again.
     released: HashMap<String, Instant>,
     sending: usize,
 }
@@ -42,7 +42,7 @@ pub(super) struct EventLanes {
 #[derive(Default)]
 struct Lane {
     tracks: [Track; 2],
-    /// The queue key of the first event that did not fit into the lane, at which a later scan resumes.
+    /// The queue key of the bucket's first event that did not fit into memory, at which a later scan resumes.
     resume_at: Option<String>,
     failures_in_row: u32,
 }
@@ -63,12 +63,12 @@ pub(super) struct Attempt {
 pub(super) struct QueueScan {
     /// Whether the scan covers all buckets, and not only those in `from`.
     is_whole: bool,
-    /// For each bucket, the queue key at which the scan resumes, or `None` if the bucket's lane is full.
+    /// For each bucket, the event queue key at which the scan resumes, or `None` if its in-memory queue is full.
     from: HashMap<String, Option<String>>,
 }
 
 impl QueueScan {
-    /// The lowest queue key at which a lane wants to resume. `None` if all lanes that were behind are full.
+    /// The lowest event queue key at which a bucket's scan resumes. `None` if no lagging bucket has room in memory.
     pub(super) fn first_wanted(&self) -> Option<&str> {
         self.from.values().flatten().map(String::as_str).min()
     }
@@ -100,7 +100,7 @@ impl EventLanes {
         self.held.contains(&event.key) || self.released.contains_key(&event.key)
     }
 
-    /// Adds the events that were queued in the last few seconds to their lanes, as first attempts.
+    /// Adds the events of the last few seconds to their buckets' in-memory queues, as first attempts.
     pub(super) fn offer_recent(&mut self, events: Vec<QueuedEvent>, now: Instant) {
         self.released.retain(|_, at| now < *at + RELEASED_KEPT_FOR);
         for event in events {
@@ -118,8 +118,8 @@ impl EventLanes {
         }
     }
 
-    /// Begins a scan for the lanes that are behind and half empty. A whole scan also finds the events of
-    /// all other buckets.
+    /// Begins a scan of the stored events, to refill the buckets' in-memory queues that overflowed and are now half
+    /// empty. With `is_whole`, it also finds the events of all other buckets.
     pub(super) fn begin_scan(&mut self, is_whole: bool) -> QueueScan {
         let half = self.track_events_max() / 2;
         let behind = self.lanes.iter_mut().filter(|(_, lane)| lane.resume_at.is_some());
@@ -132,7 +132,7 @@ impl EventLanes {
         QueueScan { is_whole, from }
     }
 
-    /// Adds an event that a scan has found to its lane. A recent event has not failed yet, so it is never backed off.
+    /// Adds a scanned event to its bucket's in-memory queue. A recent event has not failed yet, so it gets no backoff.
     pub(super) fn offer_scanned(&mut self, scan: &mut QueueScan, event: QueuedEvent, is_recent: bool, now: Instant) {
         let is_wanted = match scan.from.get(&event.bucket) {
             Some(from) => from.as_ref().is_some_and(|from| event.key >= *from),

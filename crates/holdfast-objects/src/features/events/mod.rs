@@ -108,8 +108,8 @@ pub(crate) const fn may_apply(bucket: &Bucket) -> bool {
     BucketFeature::Events.is_in(bucket)
 }
 
-/// Refuses a write before it happens, if its event would go to a backlog that has reached its limit.
-/// Dropping the event instead would break the promise that every write has one.
+/// Refuses a write before it happens, if too many of its bucket's events already wait for a webhook. Dropping the event
+/// instead would break the promise that every write has one.
 pub(crate) async fn require_room(record: RecordRef<'_>, name: EventName) -> BackendResult<()> {
     let RecordRef {
         backend, bucket, key, ..

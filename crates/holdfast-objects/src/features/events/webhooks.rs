@@ -89,7 +89,7 @@ pub async fn exists(client: &ClusterClient, name: &str) -> BackendResult<bool> {
     Ok(is_name(name) && client.setting(&[NAMES, name].concat()).await?.is_some())
 }
 
-/// The buckets whose backlog for this webhook is full. `None` if there is no such webhook.
+/// The buckets that have reached this webhook's limit of waiting events. `None` if there is no such webhook.
 pub(crate) async fn full_buckets(client: &ClusterClient, name: &str) -> BackendResult<Option<BTreeSet<String>>> {
     if !is_name(name) {
         return Ok(None);

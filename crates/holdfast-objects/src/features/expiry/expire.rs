@@ -37,7 +37,7 @@ use crate::storage::listing::{
     ListedVersion, VersionPosition, VersionQuery, confirmed_page_of_versions, page_of_shard,
 };
 
-/// Defines an hour, the least age for an expiry: a younger put may still be retried, or be dated ahead of the clocks.
+/// Defines an hour, the least age at which an object expires: a younger put may still be retried, or be postdated.
 const HOURS_OF_DAY: u64 = 24;
 
 /// The confirmed read by which a version was judged to have expired.
@@ -54,12 +54,12 @@ struct Evidence<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Successor {
     pub rank: VersionRank,
-    /// The age and position of the noncurrent version that this successor has replaced.
+    /// Since when the next older version has been noncurrent, and how many noncurrent versions are newer.
     pub noncurrent: Noncurrent,
 }
 
 impl Successor {
-    /// Describes a version as the successor of the next older version. `own` is the version's own successor.
+    /// Derives from a version what lifecycle rules need to age the next older one. `own` is from the next newer one.
     pub fn new(rank: VersionRank, modified_ms: u64, own: Option<Self>) -> Self {
         let noncurrent = Noncurrent {
             since_ms: modified_ms,
@@ -287,7 +287,7 @@ async fn hide_expired(
     let marker = own_name(object.bucket.settings.expiry_marker_id(above));
     announce_expiry(object, EventName::EXPIRE_MARK, above.dot.tick, &marker).await?;
     let (settings, key) = (object.bucket.settings, object.unjudged().object_key());
-    // Dates the marker anew: the hidden version ages from it, and the clock may have jumped since the pass began.
+    // Date the delete marker now: the old version ages from it, and the clock may have jumped during the pass.
     let date_ms = object.backend.trusted_clock_ms().unwrap_or(judged_ms).max(judged_ms);
     let hiding = evidence.read.hiding(settings, key, date_ms);
     let is_written = write_expiry(object, evidence, hiding).await?;

@@ -13,19 +13,19 @@ use holdfast_core::types::version::VersionRank;
 use super::Successor;
 use crate::storage::listing::VersionPosition;
 
-/// Bounds the memory for one key. At this limit every second bookmark is dropped, at the cost of listing some pages
-/// again.
+/// The most page positions that expiry remembers for one key's versions. At this limit every second one is dropped, at
+/// the cost of listing some pages again.
 const BOOKMARKS_MAX: usize = 256;
 
-/// What the walk needs of a listed version: its key, its rank, and its date.
+/// What the lifecycle scan needs of a listed version: its key, its rank, and its date.
 pub(super) type WalkEntry<'a> = (&'a str, VersionRank, u64);
 
-/// The versions of one key from old to new, each as its index in the page and its successor.
+/// The versions of one key from old to new, each as its index in the listed page, with the next newer version.
 pub(super) type KeyVisit = Vec<(usize, Option<Successor>)>;
 
 #[derive(Default)]
 pub(super) struct VersionWalk {
-    /// The last key whose versions the walk has all visited.
+    /// The last key of which the lifecycle scan has visited all versions.
     after_key: String,
     long_key: Option<LongKey>,
 }
@@ -33,7 +33,7 @@ pub(super) struct VersionWalk {
 /// A key whose versions fill more than a page.
 struct LongKey {
     key: String,
-    /// The last version of each page that precedes the next page to list. If empty, the key's first page is next.
+    /// A stack of listing positions within one key: the last version of each earlier page. Empty at its first page.
     bookmarks: Vec<Successor>,
     /// The key's versions below this rank have been visited.
     floor: Option<VersionRank>,
@@ -64,8 +64,8 @@ impl VersionWalk {
         }
     }
 
-    /// Consumes the page at [`Self::position`]. Returns the versions to visit now, and whether the walk has ended.
-    /// `next_key` is the key at which the listing would continue.
+    /// Consumes the listed page at [`Self::position`]. Returns the versions to check for expiry now, and whether the
+    /// listing has ended. `next_key` is the key at which it would continue.
     pub(super) fn take(&mut self, page: &[WalkEntry<'_>], next_key: Option<&str>) -> (Vec<KeyVisit>, bool) {
         // The key whose older versions may follow on the next page.
         let cut_key = next_key.filter(|next| page.last().is_some_and(|(key, ..)| key == next));
@@ -98,7 +98,7 @@ impl VersionWalk {
         (visits, next_key.is_none())
     }
 
-    /// Skips the remaining versions of a key that spans several pages, if the walk is within such a key.
+    /// If the lifecycle scan is within a key whose versions span several pages, skips the rest of that key.
     pub(super) fn leave_long_key(&mut self) {
         if let Some(long) = self.long_key.take() {
             self.after_key = long.key;
@@ -107,7 +107,7 @@ impl VersionWalk {
 }
 
 impl LongKey {
-    /// Returns the page's versions to visit now, and whether they end with the key's current version.
+    /// Returns the page's versions to check for expiry now, and whether they end with the key's current version.
     fn take(&mut self, page: &[WalkEntry<'_>], cut_key: Option<&str>) -> (KeyVisit, bool) {
         let is_left = |(_, (key, rank, _)): &(usize, &WalkEntry<'_>)| *key == self.key && Some(*rank) >= self.floor;
         let (visit, oldest) = oldest_first(page.iter().enumerate().filter(is_left), self.bookmarks.last().copied());
@@ -124,7 +124,7 @@ impl LongKey {
     }
 }
 
-/// Reverses versions of one key. Also returns the oldest, which is the successor of the next page's first version.
+/// Orders a page of one key's versions oldest first. Also returns the oldest, from which the next page's first ages.
 fn oldest_first<'a>(
     newest_first: impl Iterator<Item = (usize, &'a WalkEntry<'a>)>,
     mut successor: Option<Successor>,

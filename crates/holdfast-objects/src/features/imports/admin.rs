@@ -55,7 +55,7 @@ pub struct ImportReport {
     pub progress: ImportProgress,
 }
 
-/// A change of an operator's orders for an import. Unset fields keep their values.
+/// An operator's change to the options of a running import. Unset fields keep their values.
 #[derive(Default, Debug)]
 pub struct ImportChange {
     pub paused: Option<bool>,
@@ -153,7 +153,7 @@ pub async fn change(backend: &Backend, _: Operator, name: &str, change: &ImportC
     let mut bucket = importing(backend, name).await?;
     let held = ImportProgress::read(backend, bucket.settings.id).await?.deletions_held;
     if change.verify {
-        // The fence must reach every member, so none may be down. The verification itself waits for data to settle.
+        // Verifying an import needs a fence on every member, so none may be down. The job later waits for moving data.
         if backend.server.view().members.iter().any(|member| !member.up) {
             require_settled(backend)?;
         }

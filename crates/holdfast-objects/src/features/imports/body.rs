@@ -133,7 +133,7 @@ impl BodyCopy<'_> {
             end += rest.as_ref().map_or(0, |rest| rest.size);
             parts.extend(rest);
         }
-        // Deletes the part notes before the checks, or a retry would continue with a part that has failed them.
+        // Delete the saved progress of the parts before verifying them, or a retry would reuse a corrupt part.
         notes.claim().await?;
         if end != summary.size {
             return Err(wrong_length());

@@ -120,8 +120,8 @@ pub(super) fn amendments(theirs: &SourceObject, held: &Content, can_lock: bool) 
 }
 
 impl KeyCopy<'_> {
-    /// Imports the key. Lists the target and then the source, unless the caller has listed them. After an error,
-    /// `outcome` has what was done before it.
+    /// Imports the key. Lists its versions in this cluster and then at the source, unless the caller has listed them.
+    /// After an error, `outcome` has what was done before it.
     pub(crate) async fn run(
         self,
         theirs: Option<&[SourceVersion]>,
@@ -214,8 +214,8 @@ impl KeyCopy<'_> {
             .record)
     }
 
-    /// Reads a version's record, and counts a change if the homes differ, so that the next pass confirms the read
-    /// repair (rule M4). Homes that all hold a client's write may differ, because the import is moot there.
+    /// Reads an imported version. If its homes differ, counts a change, so that the next pass confirms the read repair
+    /// (rule M4). A difference does not count if all homes hold a client's write, which overrides the import.
     async fn compared_record(self, version: VersionId, outcome: &mut CopyOutcome) -> ImportResult<Record> {
         let got = self.target.at(Some(version)).read(None, WantedBodies::None).await?;
         let is_changed_everywhere = got

@@ -36,7 +36,7 @@ const REST_MAX: Duration = Duration::from_secs(3_600);
 const REST_FOR_EACH_IMPORT: Duration = Duration::from_millis(250);
 /// An import whose failure lasts this long is shown as stalled in the cluster's status.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
-/// A verification gives up after this many passes that found changes.
+/// The verification of an import gives up after this many passes that found changes.
 const UNEQUAL_PASSES_MAX: u32 = 4;
 /// In the estimate of an import's remaining time, each version costs as much as this many bytes.
 const VERSION_COST_BYTES: u64 = 128 << 10;
@@ -49,7 +49,7 @@ pub(crate) struct ImportPlan {
     orders: ImportOrders,
 }
 
-/// A pass restarts when the orders or the bucket's fence change (rule M4). Other changes of the bucket do not affect it.
+/// An import pass restarts when the operator's options or the bucket's fence change (rule M4), and on no other change.
 impl PartialEq for ImportPlan {
     fn eq(&self, other: &Self) -> bool {
         let fence = |plan: &Self| (plan.bucket.settings.id, plan.bucket.versions.changed_in);
@@ -57,7 +57,7 @@ impl PartialEq for ImportPlan {
     }
 }
 
-/// The import of one bucket, for as long as its plan stays the same and it is assigned to this node.
+/// The import of one bucket, for as long as its options and fence stay the same and it is assigned to this node.
 pub(crate) struct ImportRun {
     plan: ImportPlan,
     progress: Option<ImportProgress>,
@@ -143,7 +143,7 @@ impl Job for Imports {
                     .await
                     .ok()
             };
-            // The wait for the next pass times out regularly, so that the job notices a change of its plan.
+            // The wait for the next import pass times out regularly, so that the job notices changed options.
             let Ok(turn) = timeout(SAVE_EVERY, due).await else {
                 return ControlFlow::Continue(());
             };
@@ -282,7 +282,7 @@ impl ImportRun {
         Ok(None)
     }
 
-    /// Begins or resumes an import pass. Returns `None` if it had to raise a new fence, which changes the plan.
+    /// Begins or resumes an import pass. Returns `None` if it had to set a new fence, which restarts the job.
     async fn begin_pass(
         &self,
         backend: &Arc<Backend>,
@@ -420,7 +420,7 @@ fn end_pass(progress: &mut ImportProgress, orders: &ImportOrders, verifies: bool
         (false, false, Some(Verdict::Equal)) => progress.verdict = Some(Verdict::StillChanging),
         (false, ..) => {}
     }
-    // Only newly deferred deletions skip the pause, or a source that deletes all the time would be listed nonstop.
+    // Start the next import pass at once only for newly postponed deletions, or a busy source would be listed nonstop.
     let has_deferred = progress.deletion_budget > 0 && progress.last.deferred_deletions == 0;
     progress.last = found;
     has_deferred || progress.is_verifying(orders)

@@ -26,7 +26,7 @@ use crate::storage::hidden_buckets::HiddenBucket;
 
 /// The fewest parts for which a copy notes its progress. An object with fewer is copied again from its start.
 const NOTED_PARTS_MIN: u16 = 9;
-/// A noted part is reused only if its commit deadline leaves this long for the rest of the object to arrive.
+/// A part from an interrupted copy is reused only if its commit deadline leaves this long for the rest of the object.
 const TIME_LEFT_MIN_MS: u64 = 24 * 3_600 * 1_000;
 const ENTRIES_AT_ONCE: usize = 16;
 
@@ -69,16 +69,16 @@ struct PartNote {
 
 pub(crate) struct PartNotes<'a> {
     backend: &'a Backend,
-    /// The hidden bucket that stores the notes, or `None` if the object has too few parts for notes.
+    /// The hidden bucket that records which parts are copied, or `None` if the object has too few parts for that.
     bucket: Option<Arc<Bucket>>,
     prefix: String,
     loaded: Vec<PartNote>,
-    /// How many part notes this copy has loaded or written, and so relies on.
+    /// How many records of already copied parts this copy has loaded or written, and so relies on.
     count: AtomicUsize,
 }
 
 impl<'a> PartNotes<'a> {
-    /// Loads the notes of an object's stored parts. `version` distinguishes the object from others with the same key.
+    /// Loads which parts of an object an interrupted copy has stored. `version` tells it from others of the same key.
     pub(crate) async fn load(target: RecordRef<'a>, version: &str, parts: u16) -> BackendResult<Self> {
         let (backend, bucket_id) = (target.backend, target.bucket.settings.id);
         let name = format!("{version} {}", target.key);
@@ -95,7 +95,7 @@ impl<'a> PartNotes<'a> {
         let bucket = HiddenBucket::Imports.open(&backend.client).await?;
         for key in document_keys(backend, &bucket, &notes.prefix).await? {
             let note: Option<PartNote> = read_document(backend, &bucket, &key).await?;
-            // Uses only notes with the same encryption key: two nodes may have copied at once, each with its own.
+            // Reuse only parts with the same encryption key: two nodes may have copied at once, each with its own.
             let is_usable = |note: &PartNote| {
                 note.part.commit_deadline_ms > unix_ms() + TIME_LEFT_MIN_MS
                     && notes.key_headers().is_none_or(|first| first == note.key_headers)
@@ -107,7 +107,7 @@ impl<'a> PartNotes<'a> {
         Ok(notes)
     }
 
-    /// The headers of the encryption key of the noted parts, or `None` if no part is stored yet.
+    /// The encryption headers of the parts that an interrupted copy has stored, or `None` if there are none.
     pub(crate) fn key_headers(&self) -> Option<&[(String, String)]> {
         self.loaded.first().map(|note| &note.key_headers[..])
     }
@@ -120,7 +120,7 @@ impl<'a> PartNotes<'a> {
 
     pub(crate) async fn add(&self, part: &StoredPart, key: Option<&BodyKey>) -> BackendResult<()> {
         let Some(bucket) = &self.bucket else { return Ok(()) };
-        // Writes no note that would reveal the MD5 of a part whose encryption key hides digests (see `BodyKey`).
+        // Do not record a copied part if that would reveal an MD5 that its encryption hides (see `BodyKey`).
         if key.is_some_and(BodyKey::hides_digests) && !part.md5.is_empty() {
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl<'a> PartNotes<'a> {
         Ok(())
     }
 
-    /// Deletes the part notes. Fails if another copy has deleted them first, because it may have committed the parts.
+    /// Deletes the records of the copied parts. Fails if another copy was first, as it may have committed the parts.
     pub(crate) async fn claim(&self) -> BackendResult<()> {
         let Some(bucket) = &self.bucket else { return Ok(()) };
         let keys = document_keys(self.backend, bucket, &self.prefix).await?;

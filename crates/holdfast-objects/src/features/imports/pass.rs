@@ -39,7 +39,7 @@ const ATTEMPTS_MAX: u32 = 6;
 /// What the tasks of a pass share.
 pub(crate) struct PassContext {
     pub(crate) backend: Arc<Backend>,
-    /// The bucket as it was when the pass began (rule M4).
+    /// The bucket's settings when the import pass began, by which homes can refuse its late writes (rule M4).
     pub(crate) bucket: Bucket,
     orders: ImportOrders,
     inspected: Inspected,
@@ -48,7 +48,7 @@ pub(crate) struct PassContext {
     is_unsorted: AtomicBool,
     /// The total of versions and bytes that the source lists, once it is counted.
     total: Mutex<Option<Amount>>,
-    /// The failure that the pass's tasks are retrying, and since when nothing has succeeded.
+    /// The error that the import pass is retrying, and since when nothing has succeeded.
     pub(crate) failure: Mutex<Option<(String, Instant)>>,
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct ImportPass {
 }
 
 impl ImportPass {
-    /// Starts a pass at the saved position. A verification asks all homes, and compares every version (rule M4).
+    /// Starts an import pass at the saved position. A verifying pass asks all homes about every version (rule M4).
     pub(crate) fn start(
         backend: &Arc<Backend>,
         bucket: &Bucket,
@@ -90,7 +90,7 @@ impl ImportPass {
         progress: &ImportProgress,
     ) -> Self {
         let verifies = progress.is_verifying(orders);
-        // Keeps inspecting a verified bucket: it may wait for hours for other buckets, and a lock may be set meanwhile.
+        // Keep comparing metadata after verification: the import may wait for hours, and the source may set a lock.
         let inspects = verifies || progress.verdict == Some(Verdict::Equal);
         let mut bucket = bucket.clone();
         if verifies && !backend.client.is_planted(Planted::LastPassAsksQuorum) {

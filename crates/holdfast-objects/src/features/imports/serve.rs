@@ -138,7 +138,7 @@ pub(crate) async fn read_beside_source(
     Ok(got)
 }
 
-/// Replaces the local record by the source's if they differ. Returns false instead if a locked copy may be current.
+/// During an import, answers a read with the source's record if ours differs. False if a locked copy may be current.
 async fn follow_source(target: RecordRef<'_>, got: &mut GetOutcome) -> BackendResult<bool> {
     let theirs = in_time(differing_record(target, &got.record)).await?;
     let is_confirmed = theirs.is_none() && got.record.visible().is_some();

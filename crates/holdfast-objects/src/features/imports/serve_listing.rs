@@ -74,7 +74,7 @@ async fn merged_page(backend: &Backend, bucket: &Bucket, list: &List) -> Backend
         in_time(source_names(backend, bucket, list, below))
     );
     let (own, (mut names, their_end)) = (own?, theirs?);
-    // The source's versions rank below those of clients, so they wait while more versions of clients may follow.
+    // Leave the source's versions of a key to a later page while clients' versions, which are newer, may follow.
     let unfinished = match own.entries.last() {
         Some(PageEntry::Object { key, record }) if own.next.as_ref() == Some(key) && is_by_client(record) => Some(key),
         _ => None,
@@ -197,7 +197,7 @@ async fn current_object(key: RecordRef<'_>, mut sides: BothSides) -> BackendResu
     Ok(record.visible().map(|_| EncodedRecord::of(&record)))
 }
 
-/// A key's versions: those of clients, then those of the source that no client has removed, and the locked copies.
+/// Lists a key during an import: clients' versions, the source's that no client has removed, and locked imported ones.
 async fn versions(
     key: RecordRef<'_>,
     sides: BothSides,
@@ -206,7 +206,7 @@ async fn versions(
     let locked = locked_only_here(key, &sides, below).await?;
     let mut records = Vec::from_iter(sides.own.into_iter().filter(is_by_client));
     let is_changed = !sides.theirs.is_empty() && is_changed_here(key).await?;
-    // Ranks the source's versions as if none were copied, so that their ranks stay the same from page to page.
+    // Assign the source's versions their ticks as if none were imported yet, so that all pages agree on their order.
     let summaries = Vec::from_iter(sides.theirs.iter().map(|theirs| theirs.summary.clone()));
     for step in plan_copy(&summaries, &[]).into_iter().rev() {
         let CopyStep::Write { index, tick } = step else {

@@ -18,7 +18,7 @@ pub(crate) const ORDERS_SETTING: &str = "import-orders";
 /// The fewest deletions at the source that can wait for an operator. Fewer never do, even if they are half a bucket.
 pub(crate) const HELD_DELETIONS_MIN: u64 = 10;
 
-/// The most JSON bytes of a list of keys. The progress must fit an inline body with four such lists, and two keys.
+/// The most JSON bytes of a list of keys in an import's progress. Four lists and two keys must fit an inline body.
 const LIST_BYTES_MAX: usize = 4_500;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -31,8 +31,8 @@ pub(crate) struct ImportOrders {
     pub(crate) deletions_allowed: u64,
     /// Rises each time an operator allows deletions, so that each permission is used only once.
     pub(crate) permission: u64,
-    /// Rises with each requested verification, at least to the version of the settings that fenced off earlier copies
-    /// (rule M4). 0 if none was requested.
+    /// Identifies the latest request to verify the import, or is 0. It rises with each request, at least to the version
+    /// of the bucket's settings that fenced off earlier copies (rule M4).
     pub(crate) fence: u64,
 }
 
@@ -47,7 +47,7 @@ impl ImportOrders {
         self.leave_out.iter().any(matches)
     }
 
-    /// Reads the orders of a bucket's import. `None` if the import has not been set up completely.
+    /// Reads the operator's options for a bucket's import. `None` if the import has not been set up completely.
     pub(crate) async fn read(backend: &Backend, bucket: BucketId) -> BackendResult<Option<Self>> {
         let name = bucket_setting_name(bucket, ORDERS_SETTING);
         Ok(Self::parse(backend.client.setting(&name).await?.as_deref()))
@@ -159,15 +159,15 @@ pub struct ImportProgress {
     pub(crate) deletion_budget: u64,
     /// How many versions the source no longer has, which stay until an operator allows their removal.
     pub deletions_held: u64,
-    /// The last [`ImportOrders::permission`] that was used.
+    /// The operator's last permission to delete imported versions ([`ImportOrders::permission`]) that was used.
     pub(crate) permission: u64,
     /// Whether the source has listed keys out of order, so that a pass that resumed at a key could skip some.
     pub(crate) is_unsorted: bool,
-    /// The fence of the verification that `unequal_passes` and `verdict` belong to.
+    /// Identifies the requested verification of the import that `unequal_passes` and `verdict` describe.
     pub(crate) fence: u64,
     pub(crate) unequal_passes: u32,
     pub(crate) verdict: Option<Verdict>,
-    /// The fence behind which the last verifying pass began. Each pass needs a new one, as earlier writes may be late.
+    /// The fence of the import's last verifying pass. Each such pass needs a new one, to shut out late writes.
     pub(crate) fence_used: u64,
 }
 
@@ -192,7 +192,7 @@ impl ImportProgress {
         .await
     }
 
-    /// The findings to show: those of the first pass while it runs, and later those of the last complete pass.
+    /// The import's results to report: those of the first pass while it runs, and later of the last complete pass.
     pub const fn findings(&self) -> &PassFindings {
         if self.passes == 0 { &self.running } else { &self.last }
     }
@@ -212,7 +212,7 @@ fn progress_key(bucket: BucketId) -> String {
     format!("{bucket}/progress")
 }
 
-/// Deletes an import's orders, its progress and any notes of parts.
+/// Deletes an import's options, its progress, and its records of partly copied objects.
 pub(crate) async fn forget_import(backend: &Backend, bucket: BucketId) -> BackendResult<()> {
     let name = bucket_setting_name(bucket, ORDERS_SETTING);
     backend.client.change_setting(&name, |_| None).await?;

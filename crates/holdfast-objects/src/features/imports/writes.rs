@@ -68,16 +68,16 @@ pub(crate) async fn put_copy(
     Ok(())
 }
 
-/// Prepares to replace the null version, and fails as [`is_locked`] if a lock protects it. Only an import's write is a
-/// round, which checks that again, because only there can a client lock the version meanwhile (rule V8). An empty
-/// object may renew another one, because MinIO rewrites its locked folder objects.
+/// Prepares to overwrite the null version with a copy, and fails as [`is_locked`] if it is locked. An import checks
+/// that again in a Paxos round, because only during imports can a client lock it meanwhile (rule V8). An empty object
+/// may replace a locked empty one, because MinIO rewrites its locked folder objects.
 async fn release_null(target: RecordRef<'_>, next: &ImportedValue) -> BackendResult<()> {
     let got = target
         .at(Some(VersionId::NULL))
         .read_confirmed(WantedBodies::None)
         .await?;
     for own in got.record.siblings() {
-        // Amendments carry over to a new copy with the same ETag (rule M2), so they must name that copy's retention.
+        // A new copy with the same ETag inherits the old one's amendments (rule M2), so they must set its retention.
         let (retention, is_renewed) = match next {
             ImportedValue::Object { etag, headers, body } if *etag == own.content.etag => (
                 Attributes::new(headers).get::<Lock>().retention,

@@ -172,7 +172,7 @@ impl Audit<'_> {
         Ok(())
     }
 
-    /// Adds the marked objects. Marks also cover damage within chunks, and losses unconfirmed while a member is down.
+    /// Adds the objects already marked as lost, which include damaged chunks and losses that the audit cannot confirm.
     async fn merge_marks(&mut self) -> BackendResult<()> {
         self.report.lost = self.report.lost.max(self.lost.review_marks().await?);
         for mark in self.lost.marks_after("").await?.0 {

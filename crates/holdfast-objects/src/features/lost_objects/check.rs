@@ -148,7 +148,7 @@ impl LostObjects {
         for sibling in got.record.siblings() {
             match self.keyring.has_given_up(&sibling.content.headers).await {
                 Ok(true) => return Ok(Some(WITHOUT_KEY)),
-                // A server without the master key can still check chunks, but must keep a given-up key's mark.
+                // Without the master key we can still check chunks, but an object lost with its key must stay marked.
                 Err(_) if suspect == Some(WITHOUT_KEY) => return Ok(suspect),
                 Ok(false) | Err(_) => {}
             }
@@ -161,7 +161,7 @@ impl LostObjects {
         }
         for part in &parts {
             if let Some(span) = self.find_loss_in(bucket.settings, part, depth).await? {
-                // Reads the record again: a long check may outlast the sibling's replacement and garbage collection.
+                // Confirm that the lost chunk is still in use, as the object may have been replaced meanwhile.
                 let is_live = has_chunk(&parts_of(&self.read_siblings(bucket, object).await?)?, &span);
                 return Ok(is_live.then_some(span));
             }

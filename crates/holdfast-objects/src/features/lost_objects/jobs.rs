@@ -19,7 +19,7 @@ use crate::jobs::{Job, await_registry, is_mine};
 const UNIT: &str = "_lost-objects";
 /// How often marked objects are checked again, because writers do not notify us. Without marks, nothing polls.
 const POLL: Duration = Duration::from_secs(2);
-/// After an audit, the job resumes watching layouts within this time, and misses a removal that ends sooner.
+/// After a lost-object audit, layouts are watched again within this time. A member's faster removal goes unnoticed.
 const AUDIT_POLL: Duration = Duration::from_secs(1);
 /// An audit that could not check everything is repeated after this long.
 const AUDIT_RETRY_MS: u64 = 600_000;
@@ -36,7 +36,7 @@ impl Job for MarkReview {
     const PAUSE_FACTOR: u32 = 10;
 
     type Plan = ();
-    /// The position after which the next page of marks begins, or `None` when all pages are done.
+    /// The position after which the next page of lost objects begins, or `None` when all pages are done.
     type Checkpoint = Option<String>;
 
     fn units(&self) -> Vec<(String, ())> {
@@ -56,7 +56,7 @@ impl Job for MarkReview {
     }
 
     async fn step(&self, after: &mut Option<String>) -> ControlFlow<()> {
-        // If the marks cannot be read, they stay, and the status names the members that cause the failure.
+        // If the list of lost objects is unreadable, it stays as it is. The status names the members at fault.
         let Ok((marks, next)) = FeatureState::of(&self.0)
             .lost
             .marks_after(after.as_deref().unwrap_or_default())
@@ -85,7 +85,7 @@ impl Job for MarkReview {
 pub(crate) struct AuditAfterRemoval {
     backend: Arc<Backend>,
     layouts: watch::Receiver<Arc<Layout>>,
-    /// Set from the end of a removal that gave up data until an audit is complete, or is assigned to another node.
+    /// Whether this node still has to check all objects for losses, after a member's removal that gave up data.
     is_wanted: AtomicBool,
 }
 

@@ -53,7 +53,7 @@ pub(super) fn lost_count_in(registry: &Registry) -> u64 {
 impl LostKey {
     fn mark_key(&self, marks: &Bucket) -> ObjectKey {
         let Self { bucket, key, version } = self;
-        // The mark of a null version has no suffix, so that marks written by older releases keep their keys.
+        // A lost null version is stored without an id suffix, under the same key as in older releases.
         let suffix = if version.is_null() {
             String::new()
         } else {
@@ -91,7 +91,7 @@ impl LostObjects {
             return Ok(());
         };
         self.mark(object, span).await?;
-        // Publishes only the first count of marks. Once there is one, the review job keeps it current.
+        // Store the number of lost objects only if none is stored yet. The review job then keeps it current.
         if self.client.confirmed_setting(COUNT_SETTING).await?.is_none() {
             self.recount().await?;
         }
@@ -122,7 +122,7 @@ impl LostObjects {
         Ok(span.and_then(parse_span))
     }
 
-    /// Like [`Self::marked_span`], but costs no request in a cluster without marks.
+    /// The chunk range of an object that is marked as lost. Costs no request in a cluster without lost objects.
     pub(super) async fn suspect_span(&self, object: &LostKey) -> Option<ChunkSpan> {
         self.client.setting(COUNT_SETTING).await.ok()??;
         self.marked_span(object).await.ok()?
@@ -138,7 +138,7 @@ impl LostObjects {
         if !bucket.settings.versioning.has_versions() {
             return self.marked_span(&object).await != Ok(None);
         }
-        // Lists by prefix, because the mark keys of all versions begin with that of the null version.
+        // List by prefix, because the loss marks of all versions begin with the key of the null version's mark.
         let page = page_of_keys(&self.client, &marks, &object.mark_key(&marks).key, "").await;
         page.is_ok_and(|page| visible_in(&page).next().is_some())
     }
@@ -196,14 +196,14 @@ impl LostObjects {
         Ok(())
     }
 
-    /// Like [`Self::marks_after`], but drops outdated marks first. An operator may delete the listed objects, so the page
-    /// must not contain one that was just restored.
+    /// Lists a page of lost objects, after dropping those that are readable again or gone. An operator may delete the
+    /// listed objects, so the page must not contain one that was just restored.
     pub async fn current_marks(&self, _: Operator, after: &str) -> Result<(Vec<LossMark>, Option<String>), ReadFault> {
         self.drop_outdated(&self.marks_after(after).await?.0).await;
         self.marks_after(after).await
     }
 
-    /// A page of marks, and the position after which the next page begins.
+    /// A page of the objects that are marked as lost, and the position after which the next page begins.
     pub(super) async fn marks_after(&self, after: &str) -> Result<(Vec<LossMark>, Option<String>), ReadFault> {
         let Some(marks) = HiddenBucket::Side.find(&self.client).await? else {
             return Ok((Vec::new(), None));
@@ -242,7 +242,7 @@ impl LostObjects {
         if self.check_again(&mark.object, mark.span).await?.is_none()
             && let Some(marks) = HiddenBucket::Side.find(&self.client).await?
         {
-            // Deletes the mark only if it is unchanged, because another node may have marked a later sibling meanwhile.
+            // Unmark the lost object only if its mark is unchanged: another node may have marked a later sibling.
             let condition = Some(WriteCondition::matching(mark.etag.clone()));
             self.write_mark(&marks, &mark.object, PutValue::Deletion, condition)
                 .await?;
@@ -250,7 +250,7 @@ impl LostObjects {
         Ok(())
     }
 
-    /// Drops all outdated marks, and returns how many are left.
+    /// Unmarks all lost objects that are readable again or gone, and returns how many stay lost.
     pub(super) async fn review_marks(&self) -> BackendResult<u64> {
         let mut next = Some(String::new());
         while let Some(after) = next {

@@ -80,7 +80,7 @@ impl LostObjects {
             });
         }
         if page.next.is_none() {
-            // Ignores a failure, because the review job drops outdated marks later.
+            // Ignore a failure, because a background job also unmarks the objects that are no longer lost.
             let _ = self.review_marks().await;
         }
         page

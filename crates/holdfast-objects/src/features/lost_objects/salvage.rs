@@ -1,8 +1,8 @@
-//! Hands the offers of `holdfast salvage` to the core, which decides about them (rule R6).
+//! Hands the data that `holdfast salvage` finds on old disks to the core, which takes what it lacks (rule R6).
 //!
 //! The core counts pieces by the members' indexes, which also list damaged ones. So a chunk that looks readable is read
-//! here if a home lacks its piece, if a record waits for it, or if its object is marked as lost. The core knows
-//! no encryption either, so the keys of a wanted record are checked here.
+//! here if a home lacks its piece, if a record waits for it, or if its object is marked as lost. The core knows no
+//! encryption either, so the keys of a wanted record are checked here.
 
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::storage::ChunkHeader;
@@ -14,10 +14,10 @@ use super::check::RANGE_BYTES;
 use super::{ChunkSpan, LostObjects};
 use crate::server::Operator;
 
-/// The most concurrent salvage offers of a request. They share the homes' syncs; each holds at most one chunk range.
+/// The most records or chunk ranges from an old disk that a request salvages concurrently, to share disk syncs.
 const OFFERS_AT_ONCE: usize = 32;
 
-/// Hands salvage offers to the core, and returns their outcomes in the same order.
+/// Hands records and chunks salvaged from an old disk to the core, and returns their outcomes in the same order.
 pub async fn take_offers(
     lost: &LostObjects,
     _: Operator,
@@ -36,7 +36,7 @@ async fn take_offer(lost: &LostObjects, node: &RunningNode, offer: SalvageOffer)
     }
 }
 
-/// Previews an offered record. One that the cluster cannot decrypt is unwanted, as it may replace a readable object.
+/// Asks whether the cluster wants a salvaged record. An undecryptable one is refused: it may replace a readable object.
 async fn preview_record(lost: &LostObjects, node: &RunningNode, offer: RecordOffer) -> SalvageOutcome {
     let record = offer.copy.record.clone();
     let outcome = node.salvage(SalvageOffer::Record(offer)).await;
@@ -60,7 +60,7 @@ async fn take_chunk_offer(lost: &LostObjects, node: &RunningNode, chunk: ChunkOf
     };
     match lost.is_readable(&chunk.header, is_fragile || chunk.is_awaited).await {
         Ok(true) => outcome,
-        // An overload or a timeout proves no damage, so the old disk's pieces must not replace the members'.
+        // An overload or a timeout proves no damage, so salvaged pieces must not replace those on the members.
         Err(ReadFault::Overloaded | ReadFault::TimedOut { .. }) => SalvageOutcome::Undecided,
         // Other errors count as failed reads: while a member is down, damage makes a chunk unavailable instead of lost.
         Ok(false) | Err(_) => {

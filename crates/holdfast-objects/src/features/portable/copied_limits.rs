@@ -68,7 +68,8 @@ pub(crate) async fn overwritten_limits(
         .collect())
 }
 
-/// Marks the `new` limits as copied, before they are stored. The previous copy stays exempt, in case storing fails.
+/// Records which limits (quota, policy) a replica is about to copy from its origin, which is exempt from them. The
+/// previously copied limits stay recorded, in case storing the new ones fails.
 pub(crate) async fn mark_as_copied(backend: &Backend, bucket: &Bucket, new: LimitHashes) -> BackendResult<()> {
     let all = [copied_hashes(backend, bucket).await?, new].concat();
     let value = Arc::<str>::from(Vec::from_iter(all.into_iter().flatten()).join(" "));
@@ -85,8 +86,8 @@ pub(crate) async fn has_copied_encryption(backend: &Backend, bucket: &Bucket) ->
     Ok(encryption.is_some())
 }
 
-/// The replica's row without the copied limits, to judge the origin's requests by. It must never be stored. `user` is
-/// the user of the origin's access key.
+/// The replica's bucket row without the quota and policies copied from its origin, to authorize that origin's requests.
+/// It must never be stored. `user` is the user of the origin's access key.
 pub(crate) async fn without_copied_limits(
     backend: &Backend,
     mut bucket: Arc<Bucket>,

@@ -49,8 +49,8 @@ pub(super) fn gap_in_words(backend: &Backend, silent: &[NodeId]) -> Option<Strin
     ))
 }
 
-/// The stamps of the versions whose named encryption key does not decrypt them, or cannot be looked up. Deleting that
-/// key may have erased them, so a backup must not reuse their bodies from an earlier backup.
+/// The dots of the versions whose named encryption key does not decrypt them, or cannot be looked up. Deleting that key
+/// may have erased them, so a backup must not reuse their bodies from an earlier backup.
 pub(super) async fn erased_stamps(backend: &Backend, records: &[(String, Record)]) -> Vec<String> {
     let siblings = records.iter().flat_map(|(_, record)| exported_siblings(record));
     let named = Vec::from_iter(siblings.filter(|it| matches!(Attributes::of(it).key_source(), KeySource::Named(_))));

@@ -56,7 +56,7 @@ pub struct ExportedPage {
     /// The `after` parameter that requests the next page, or `None` on the last page.
     pub next: Option<String>,
     pub gaps: Vec<PageGap>,
-    /// The stamps of the versions that the deletion of their encryption key may have erased: [`StreamEnd::erased`].
+    /// The dots of the versions that the deletion of their encryption key may have erased: [`StreamEnd::erased`].
     pub erased: Vec<String>,
 }
 

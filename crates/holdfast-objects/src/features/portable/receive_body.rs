@@ -200,7 +200,7 @@ impl BodyReception<'_, '_> {
             if let Entry::Vacant(entry) = parts.entry(part.number) {
                 let mut stored = self.store_part(&part, (end, checked.size), key.as_deref()).await?;
                 (checked.key_id.into_iter()).for_each(|id| keep_key_id(&mut stored.checksums, id));
-                // The last part is never noted, so that a sender always has a part left to commit the version with.
+                // The last part is never saved for resuming, so that a sender always has a part left to commit with.
                 if !part.is_last {
                     notes.add(&stored, key.as_deref()).await?;
                 }
@@ -223,7 +223,7 @@ impl BodyReception<'_, '_> {
             let is_sealed = key.is_some() || self.version.is_sealed;
             return Ok((body_of_parts(parts.into_values().collect(), is_sealed), key));
         }
-        // The sender has left out parts whose notes have expired, or were claimed by another request.
+        // The sender has skipped parts that we held earlier, but that have expired or were used by another request.
         if first_number > 1 {
             return Err(Unstored(VersionReceipt::NeedsBody { parts_held: 0 }));
         }

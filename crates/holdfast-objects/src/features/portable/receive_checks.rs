@@ -26,7 +26,7 @@ use super::describe::is_portable;
 use crate::attributes::{Attributes, StoredHeaders};
 use crate::features::imports::writes::can_lock;
 
-/// The longest version stamp that is accepted. This release writes stamps of 50 bytes.
+/// The longest accepted `stamp`, the sender's opaque name for a version's write. This release writes 50 bytes.
 const STAMP_BYTES_MAX: usize = 256;
 /// The longest checksum that is accepted: SHA-512 in base64 has 88 bytes, and a count of parts may follow.
 const CHECKSUM_BYTES_MAX: usize = 96;
@@ -53,7 +53,7 @@ fn require(holds: bool, rule: &str) -> S3Result<()> {
     Err(InvalidArgument.because(format!("The version is invalid: {rule}.")))
 }
 
-/// Validates a version's key, id and stamp, and returns the id that the version has in this cluster.
+/// Validates a received version's key, id and write name (`stamp`), and returns its id in this cluster.
 pub(super) fn check_address(key: &str, id: &str, stamp: &str) -> S3Result<VersionId> {
     require((1..=KEY_BYTES_MAX).contains(&key.len()), "a key has 1 to 1024 bytes")?;
     require(stamp.len() <= STAMP_BYTES_MAX, "its stamp is too long")?;
@@ -168,7 +168,7 @@ fn is_checksum(value: &str) -> bool {
     value.len() <= CHECKSUM_BYTES_MAX && value.bytes().all(is_allowed)
 }
 
-/// Validates SSE-C headers. The algorithm header ensures that no key of this cluster is derived from the seal.
+/// Validates received SSE-C headers. Requiring the algorithm header keeps a sender from naming a key of this cluster.
 fn check_seal(headers: &[(String, String)]) -> S3Result<()> {
     let seal = Attributes::new(headers).seal().ok().flatten();
     let is_valid = headers.len() == 2

@@ -48,9 +48,9 @@ pub(super) struct KeyWriter<'a, 'q> {
     rights: Option<WriteRights<'a>>,
     frames: KeyFrames<'q>,
     chain: VersionChain,
-    /// Set once a version's record could not be read. All later versions get this receipt, as their rank is unknown.
+    /// The error for all later versions of the key once one could not be read, because their order is then unknown.
     broken: Option<VersionReceipt>,
-    /// Whether a hidden sibling must be sent again. Newer values wait, because it could not be put below them later.
+    /// Whether the sender must resend an older sibling. Newer ones are not stored until then, to keep their order.
     awaits_hidden: bool,
 }
 

@@ -81,8 +81,8 @@ async fn salvaged_page(
     })
 }
 
-/// Like [`export::bodies`], and salvages a listed version whose record cannot be read otherwise. That needs no gap,
-/// because the body of a version never changes.
+/// Like [`export::bodies`], but reads a version from any surviving copy if no quorum answers. The backup needs no
+/// warning for that, because the body of a version never changes.
 pub fn bodies(
     backend: Arc<Backend>,
     bucket: OpenBucket,

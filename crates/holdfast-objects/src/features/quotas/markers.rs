@@ -28,7 +28,7 @@ use crate::storage::listing::{VersionPosition, VersionQuery, page_of_versions};
 const ALLOWANCE_MIN: u64 = 1_000;
 /// A byte quota allows one delete marker per this many bytes, which is the length of the longest key.
 const MARKER_BYTES: u64 = 1_024;
-/// How many times a server recounts the delete markers while it admits one allowance of them.
+/// A server recounts delete markers after admitting the quota's marker allowance divided by this number.
 const COUNTS_PER_ALLOWANCE: u64 = 4;
 /// The most pages that one deletion lists to count delete markers, which limits its delay.
 const PAGES_PER_DELETION: usize = 8;
@@ -84,7 +84,7 @@ impl WriteQuotas<'_> {
         Ok(current.record.visible().is_some())
     }
 
-    /// Continues the count of delete markers, or begins one if due. Concurrent deletions use the last count.
+    /// Continues counting the delete markers under a quota, or starts if due. Concurrent deletions use the last count.
     async fn count_markers(self, limit: &ScopedQuota, meter: &UsageMeter) {
         let Ok(mut running) = meter.marker_scan.try_lock() else {
             return;

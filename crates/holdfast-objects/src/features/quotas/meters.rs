@@ -16,7 +16,7 @@ use crate::storage::listing::VersionPosition;
 
 /// How often the usage under a quota is measured while writes need it.
 pub(crate) const MEASURED_EVERY: Duration = Duration::from_secs(1);
-/// The shorter interval of a worker that shares its measurements, so that they arrive before its neighbours measure.
+/// How often a worker measures quota usage if it shares the result: early, so the host's other workers need not.
 pub(crate) const SHARED_EVERY: Duration = Duration::from_millis(800);
 /// The pause after a usage measurement, as a multiple of its duration. It bounds the load of measuring.
 pub(crate) const REST_FACTOR: u32 = 5;
@@ -172,7 +172,7 @@ pub(crate) struct MeterState {
     pub(crate) measured: Option<(Instant, Duration)>,
     /// Whether the usage includes admitted writes, which may have replaced objects, or failed.
     pub(crate) is_estimate: bool,
-    /// The sum of the writes that are added on top of the last measurement.
+    /// The usage of the writes that this server has admitted under the quota, on top of its last measurement.
     pub(crate) admitted: StoredUsage,
     /// Whether the last measurement was sent to the other workers of this host.
     pub(crate) is_shared: bool,

@@ -50,8 +50,8 @@ const REFUSALS: &str = "holdfast_quota_refusals_total";
 struct ReplacedData {
     /// The bytes of the siblings that the write replaces, and one object if the key holds any value.
     siblings: Usage,
-    /// A new sibling up to this size passes even if the quota is exceeded. It is not the sum of
-    /// the siblings' sizes: two racing writes could then double a key again and again.
+    /// The size up to which an overwrite is accepted although the quota is exceeded. It is not the sum of the replaced
+    /// siblings' sizes: two racing writes could then double a key again and again.
     allowance: u64,
     /// The size of the existing part that a new part of the same number replaces.
     part: Option<u64>,
@@ -114,7 +114,7 @@ fn judge(
         // Delete markers have a limit of their own, in `markers.rs`.
         WriteDemand::DeleteMarker => return Ok(()),
         WriteDemand::Object(size, _) => (used.total(), size, new_keys, size),
-        // A completion ignores open parts, which were admitted before. Counting them could block all completions.
+        // Completing an upload ignores open uploads' parts, which could fill the quota and block all completions.
         WriteDemand::Completion(size) => (used.objects, size, new_keys, size),
         WriteDemand::Upload if count >= OPEN_UPLOADS_MAX => return too_many("open uploads", OPEN_UPLOADS_MAX),
         WriteDemand::Upload => (used.total(), 0, new_keys, 0),

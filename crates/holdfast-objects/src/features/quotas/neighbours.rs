@@ -52,7 +52,7 @@ pub(super) fn share_measurement(backend: &Backend, scope: &QuotaScope, used: Sto
     };
     let StoredUsage { objects, uploads } = used;
     for neighbour in &neighbours {
-        // Workers with higher ids may use the figures until our next measurement ends, or all would measure at once.
+        // Workers with higher ids may use our quota usage until we have measured again, or all would measure at once.
         let valid_for = if neighbour.id > me {
             MEASURED_EVERY.max(took * (REST_FACTOR + 2))
         } else {

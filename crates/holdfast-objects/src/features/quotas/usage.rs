@@ -134,8 +134,8 @@ pub(crate) struct LockedMeter<'a> {
 }
 
 impl<'a> LockedMeter<'a> {
-    /// Locks the meter for a write to this bucket, and measures if that is due. A neighbour's measurement will do
-    /// instead if the write `fits` by it.
+    /// Locks a quota's usage figures for a write to this bucket, and measures them again if they are old. The
+    /// measurement of another worker on this host suffices if the write `fits` by it.
     pub(crate) async fn lock(
         backend: &'a Backend,
         bucket: &'a Bucket,
@@ -218,8 +218,8 @@ impl<'a> LockedMeter<'a> {
         let _ = timeout(STEP_WITHIN, ended).await;
     }
 
-    /// Measures again before a refusal, so that the refusal is based on no estimate, and sees earlier deletions.
-    /// Returns false if it has not measured.
+    /// Measures the usage again before a quota refuses a write, so that the refusal rests on no estimate, and sees
+    /// earlier deletions. Returns false if it has not measured.
     pub(crate) async fn confirm(&mut self) -> bool {
         let is_fresh = self.state.measured.is_some_and(|(begun, _)| begun >= self.arrived);
         let rest = self.state.due_in(Duration::ZERO);

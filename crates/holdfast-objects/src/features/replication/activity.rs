@@ -17,7 +17,7 @@ pub struct ReplicationActivity {
     pub(crate) running: Mutex<BTreeMap<String, ReplicationFigures>>,
     /// Caches which versions each bucket's target has, with the time at which that was read.
     pub(crate) coverage: Mutex<HashMap<BucketId, (Instant, Arc<ReplicationCoverage>)>>,
-    /// For each bucket, the time after which a pass must begin, if an ended job could not store that the pass is due.
+    /// For each bucket whose job ended before it could store that a replication pass is due: the pass's earliest start.
     pub(super) unsaved_passes: Mutex<HashMap<BucketId, u64>>,
     pub(super) has_unsaved_passes: Notify,
     /// The buckets whose replica did not answer this node's last lifecycle pass, each with the text for the status.
@@ -38,9 +38,9 @@ pub struct ReplicationFigures {
 /// Which versions of a bucket its replication target has. The default says that the target has none.
 #[derive(Default, Debug)]
 pub(crate) struct ReplicationCoverage {
-    /// The digest of the replication rules for which the coverage is valid.
+    /// The digest of the replication rules under which the target has received the versions in `dates`.
     pub(crate) rules: String,
-    /// The dates, in Unix milliseconds, of the versions that the target has, unless their key has failed.
+    /// The period, in Unix milliseconds, whose versions the replication target has, except those of failed keys.
     pub(crate) dates: std::ops::Range<u64>,
     pub(crate) failed_keys: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! The part of the stored progress by which two jobs of one bucket learn of each other (rule M12).
+//! The stored announcements by which two nodes that replicate the same bucket learn of each other (rule M12).
 
 use std::collections::BTreeMap;
 

@@ -27,7 +27,7 @@ const DELETED_KEPT_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(super) struct ReplicationBacklog {
-    /// The names of the queue entries that wait in memory or are being sent.
+    /// The names of the replication queue's entries that wait in memory or are being sent.
     held: HashSet<String>,
     /// The names of the queue entries that have been sent, and until when they are ignored in listings.
     ignored: HashMap<String, Instant>,
@@ -41,13 +41,13 @@ pub(super) struct ReplicationBacklog {
 struct KeyRetry {
     failures: u32,
     due: Instant,
-    /// The newest failed entry of the key. A newer one is tried at once, as its write may have replaced the object.
+    /// The key's newest queue entry that failed to replicate. A newer one skips the backoff, as its object may differ.
     newest_entry: String,
     error: SendError,
 }
 
 impl ReplicationBacklog {
-    /// Whether [`Self::offer`] would accept the queue entry.
+    /// Whether a replication queue entry may be loaded for sending: it is new, is not backing off, and memory has room.
     pub(super) fn wants(&self, entry: &QueueEntry, now: Instant) -> bool {
         let retry = self.retries.get(&entry.write.key);
         let is_delayed = retry.is_some_and(|it| now < it.due && entry.name <= it.newest_entry)
@@ -126,7 +126,7 @@ impl ReplicationBacklog {
         self.retries.retain(|_, retry| !retry.error.blames_target());
     }
 
-    /// Lets the next scan offer all keys that have failed.
+    /// Clears the backoff of all keys that failed to replicate, so that the next scan of the queue retries them.
     pub(super) fn forget_failures(&mut self) {
         self.retries.clear();
     }

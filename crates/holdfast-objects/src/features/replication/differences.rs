@@ -1,4 +1,4 @@
-//! Decides whether a target serves what its origin serves, and lists the keys for which no sending can achieve that.
+//! Finds the keys for which a read at the replication target returns other data than here, although all was sent.
 //!
 //! **Weak**: the list is stored with the progress, so it names only the first few dozen keys.
 
@@ -66,7 +66,7 @@ struct FoundDifference {
     found_ms: u64,
     /// Whether the running pass has yet to find this difference again.
     is_stale: bool,
-    /// Whether another node has found the difference, perhaps before this node sent the key again.
+    /// Whether another node found the key to differ at the target, perhaps before this node sent it again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_hearsay: bool,
 }
@@ -75,7 +75,7 @@ struct FoundDifference {
 #[serde(default)]
 pub(crate) struct DifferingKeys {
     named: BTreeMap<String, FoundDifference>,
-    /// The difference that stands for all keys that did not fit the list.
+    /// One entry for all further keys that differ at the replication target, once the list is full.
     unnamed: Option<FoundDifference>,
 }
 
@@ -84,7 +84,7 @@ impl DifferingKeys {
         self.named.contains_key(key)
     }
 
-    /// Whether a key is worth comparing. Once the list of differences is full, a further key would add nothing.
+    /// Whether to compare a key with the replication target. That is useless once the list of differing keys is full.
     pub(super) fn is_worth_checking(&self, key: &str) -> bool {
         self.names(key) || self.unnamed.is_none_or(|found| found.is_stale)
     }
@@ -144,7 +144,7 @@ impl DifferingKeys {
         self.unnamed.take_if(|found| found.is_stale);
     }
 
-    /// Since when keys differ, if the list has overflowed and names none any more. Only a pass can find them again.
+    /// Since when keys differ at the target, if only those that overflowed the list remain. Only a pass can find them.
     pub(super) fn forgotten_since_ms(&self) -> Option<u64> {
         Some(self.unnamed.filter(|_| self.named.is_empty())?.found_ms)
     }

@@ -31,7 +31,7 @@ const OVERLAP_MS: u64 = 1_500;
 const SCAN_EVERY: Duration = Duration::from_secs(1);
 /// How often the whole queue is scanned, to find entries that a stand-in or a slow clock has placed far back.
 const WHOLE_SCAN_EVERY: Duration = Duration::from_secs(60);
-/// The pause after a whole scan, as a multiple of its listings' duration, since it walks an hour's tombstones.
+/// The pause after a full scan of the queue, as a multiple of its listing time, as it reads an hour's tombstones.
 const WHOLE_SCAN_PAUSE_FACTOR: u32 = 20;
 const ROOM_POLL: Duration = Duration::from_millis(20);
 
@@ -92,7 +92,7 @@ impl QueueDrain<'_> {
         let (run, mut next_whole) = (self.run, Instant::now());
         loop {
             let (is_whole, floor_ms) = (Instant::now() >= next_whole, run.progress.lock().floor_ms);
-            // `floor_ms` exceeds the time of the last entry only when a count has found the queue empty.
+            // The replication queue is known to be empty if `floor_ms` has passed the time when it last had an entry.
             let may_have_entries = floor_ms <= run.active_ms.load(Ordering::Relaxed);
             let mut listing = Duration::ZERO;
             if is_whole || may_have_entries {
@@ -113,7 +113,7 @@ impl QueueDrain<'_> {
         }
     }
 
-    /// Offers the queue entries from `from_ms` on to the backlog, and adds its listings' duration to `listing`.
+    /// Loads the replication queue's entries from `from_ms` on for sending. Adds the listing time to `listing`.
     async fn scan(&self, from_ms: u64, listing: &mut Duration) -> BackendResult<()> {
         let (run, queue, begun_ms) = (self.run, self.run.queue(), self.run.backend.agreed_ms());
         let stale_before_ms = begun_ms.saturating_sub(run.backend.lifecycle_day_ms);
@@ -143,7 +143,7 @@ impl QueueDrain<'_> {
     async fn replace_by_pass(&self, mut entries: Vec<QueueEntry>, before_ms: u64) -> BackendResult<()> {
         entries.retain(|entry| entry.write.kind == ChangeKind::Put && entry.queued_ms < before_ms);
         if let Some(newest_ms) = entries.last().map(|entry| entry.queued_ms) {
-            // The pass must begin after now: an entry may have appeared long after its time, and after the last pass.
+            // The pass that replaces these entries must begin after now: one may have appeared after the last pass.
             let backend = &self.run.backend;
             let until_ms = (newest_ms + lateness_ms(backend)).max(backend.agreed_ms());
             self.run.progress.lock().replace_entries(entries[0].queued_ms, until_ms);

@@ -102,8 +102,8 @@ pub(crate) const fn may_apply(bucket: &Bucket) -> bool {
     BucketFeature::Replication.is_in(bucket) && !bucket.settings.has_source()
 }
 
-/// Whether the write only moves tags or an ACL out of a side record. Readers see no change, and a failback would take its
-/// queue entry for a client's change, which overrides the replica's tags (rule M14).
+/// Whether the write only migrates tags or an ACL out of a side record. It is not replicated: readers see no change,
+/// and a failback would take it for a client's change, which overrides the replica's tags (rule M14).
 pub(crate) fn is_migration(value: &PutValue) -> bool {
     matches!(value, PutValue::Amendment(amendment) if amendment.by == Amender::Migration)
 }

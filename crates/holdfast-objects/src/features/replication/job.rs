@@ -2,7 +2,7 @@
 //!
 //! The queue and the progress are stored, so the node that takes a bucket over continues from there.
 //!
-//! **Weak**: an owed pass that cannot be stored is kept in memory. If the process ends first, the daily pass takes its place.
+//! **Weak**: if the need for a pass cannot be stored, a crash loses it. The daily pass then takes its place.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -31,8 +31,8 @@ use crate::jobs::{Job, await_registry, is_mine};
 
 const POLL: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// A job that has yielded resumes after this long without another node's announcement. It must exceed the time for
-/// which that node delays the deletion of queue entries, or resuming would restart that delay.
+/// A replication job that has yielded to another node resumes after this long without that node's announcement. It must
+/// exceed the time for which that node delays deleting queue entries, or resuming would restart that delay.
 const OTHER_JOB_ENDED_AFTER: Duration = ANNOUNCEMENT_SETTLES_WITHIN.saturating_add(Duration::from_secs(10));
 /// A queue is deleted this long after its replication rules, when the writes that began under them have been queued.
 const CLEAR_AFTER: Duration = Duration::from_secs(40);
@@ -80,8 +80,8 @@ fn plans(registry: &Registry) -> impl Iterator<Item = ReplicationPlan> {
     ids.filter_map(|id| plan_of(registry, BucketId(u64::from_str_radix(id, 16).ok()?)))
 }
 
-/// Stores that passes are due, for jobs that ended before they could, and retries until that succeeds. It runs apart
-/// from the jobs, because the bucket may have moved to another node. If not, this node's next job inherits the pass.
+/// Stores that replication passes are due, for jobs that ended before they could, and retries until that succeeds. It
+/// runs apart from the jobs, as the bucket may have moved to another node. If not, its next job here inherits the pass.
 pub(crate) async fn store_owed_passes(backend: Arc<Backend>) {
     let activity = &FeatureState::of(&backend).replication;
     loop {

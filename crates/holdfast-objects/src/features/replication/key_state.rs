@@ -39,13 +39,13 @@ pub(super) struct KeyWork {
     pub(super) key: String,
     /// The key's queue entries. Empty in a pass, which sends all versions.
     pub(super) entries: Vec<QueueEntry>,
-    /// Whether a pass has found nothing of the key at the target.
+    /// Whether a replication pass has found no version of the key at the target.
     pub(super) is_missing: bool,
     /// The date of the null version that a pass has found in a replica.
     pub(super) held_null_ms: Option<u64>,
     /// The ids of the versions that a pass wants to prune. If there are any, no version is sent.
     pub(super) surplus: Vec<String>,
-    /// Whether to send nothing, and only check if the target serves something else for the key.
+    /// Whether to send nothing, and only check if the key's current version differs at the replication target.
     pub(super) is_check: bool,
 }
 
@@ -54,13 +54,13 @@ pub(super) struct KeyState {
     /// The versions to send, oldest first. A store that is no replica gets at most the current one.
     pub(super) versions: Vec<PortableVersion>,
     pub(super) deletions: TargetDeletions,
-    /// The tick from which on the target probably lacks the key's versions.
+    /// The replication target probably lacks the key's versions with this tick or a later one.
     pub(super) missing_from: u64,
     /// Whether a pass sends the key, and no client's write. The key must then not replace a newer object at the target.
     pub(super) is_of_pass: bool,
-    /// The versions whose legal hold a client has lifted, and that are gone since.
+    /// The ids of the versions whose legal hold a client has lifted here, and that have since been removed here.
     pub(super) lifted_holds: BTreeSet<String>,
-    /// Whether the target may serve something else for the key even after it has received these versions.
+    /// Whether the key's current version may differ at the replication target even after these versions are sent.
     pub(super) may_differ: bool,
     /// The version id that a replica must report as current afterwards, which is empty if the key has no version.
     /// `None` if no other version can hide ours there.
@@ -117,8 +117,8 @@ fn step_of(entry: &QueueEntry, records: &NamedRecords, now_ms: u64) -> SendStep 
     write.next_step(record, gap, now_ms)
 }
 
-/// Whether a queue entry proves that its version, which is gone, had no legal hold in the end. A removal that has left
-/// no tombstone proves nothing, because this cluster may have lost a version that was held.
+/// Whether a replication queue entry proves that its removed version had no legal hold in the end. Without a tombstone
+/// it proves nothing, because this cluster may have lost a version that was held.
 fn proves_lifted_hold(entry: &QueueEntry, record: &Record, sends_removals: bool) -> bool {
     match entry.write.kind {
         ChangeKind::Amendment if entry.write.lifts_hold && entry.write.dot.is_some() => record.shown().is_none(),
@@ -136,7 +136,7 @@ fn vanished_marker(entry: &QueueEntry, current: Option<&PortableVersion>) -> Opt
         stamp: (write.dot.clone()).filter(|_| write.kind == ChangeKind::Marker && is_last)?,
         key: write.key.clone(),
         id: write.version.clone(),
-        // The marker's predecessor is gone too, so only its date ranks it above that version at the replica.
+        // The version below this delete marker is gone here, so only a later date orders the two at the replica.
         date_ms: entry.queued_ms.max(Tick(write.tick).millis() + 1),
         is_marker: true,
         ..PortableVersion::default()
@@ -220,15 +220,15 @@ impl KeyReader {
         let marker = self.follow_vanished(work, rule, &records, &mut state).await?;
         let has_versions = self.bucket.settings.versioning.has_versions();
         if keeps_versions {
-            // The current version is always offered. It must stay above an amended version that the replica lacks, and the
-            // replica's answer tells whether a removed one hides it.
+            // Always include the current version. It must stay above an amended version that the replica lacks, and the
+            // replica's answer shows whether a version that was removed here hides it there.
             let listed_from = if state.is_of_pass {
                 0
             } else {
                 new_from.unwrap_or(u64::MAX)
             };
             state.versions = self.chain(&work.key, records, listed_from).await?;
-            // Drops the marker if a write has come since our read, which ranks above it and makes it superfluous.
+            // Send the rebuilt delete marker only if no newer write has arrived since our read.
             let top = state.versions.last().map(tick_of);
             state
                 .versions
@@ -254,7 +254,7 @@ impl KeyReader {
         Ok(state)
     }
 
-    /// Handles queue entries whose versions are gone. Returns the delete marker that must hide the key at a replica.
+    /// Handles queued writes whose versions were removed since. Returns a delete marker that the replica still needs.
     async fn follow_vanished(
         &self,
         work: &KeyWork,
@@ -298,7 +298,7 @@ impl KeyReader {
         self.describe(key, record).await
     }
 
-    /// The versions that queue entries name, and all versions from the predecessor of tick `from` on, oldest first.
+    /// A key's versions to replicate, oldest first: the queued ones, and all from the last one before tick `from` on.
     async fn chain(&self, key: &str, mut named: NamedRecords, from: u64) -> SendResult<Vec<PortableVersion>> {
         let has_versions = self.bucket.settings.versioning.has_versions();
         if !has_versions && named.is_empty() {
@@ -324,7 +324,7 @@ impl KeyReader {
             next = next.filter(|_| !has_predecessor);
         }
         for (id, (record, _)) in named {
-            // Prefers the listing, which is the later read, except for a named null version, whose own read was judged.
+            // Prefer a version as listed, which is newer. Only a queued null version keeps its own, checked read.
             if id.is_null() || !by_id.contains_key(&id) {
                 by_id.insert(id, self.describe(key, record).await?);
             }
@@ -345,7 +345,7 @@ impl KeyReader {
         }
     }
 
-    /// Reduces a key's state to its current object or deletion, for a store that is no replica (rule M13).
+    /// Keeps only a key's current object or deletion for sending, as the target is no Holdfast replica (rule M13).
     async fn keep_current(
         &self,
         work: &KeyWork,
@@ -393,7 +393,7 @@ impl KeyReader {
     ) -> SendResult<KeyState> {
         let mut state = KeyState::default();
         if !self.bucket.settings.versioning.has_versions() && ids.iter().any(|name| !version_id(name).is_null()) {
-            // Confirms that versioning is off, as under outdated settings every version with an id would seem gone.
+            // Confirm that versioning is off, or outdated settings would prune all the target's versions with ids.
             let bucket = self.backend.client.read_bucket(&self.bucket.name).await;
             if !matches!(bucket, Ok(Some(bucket)) if !bucket.settings.versioning.has_versions()) {
                 return Err(unsettled());
@@ -428,7 +428,7 @@ impl KeyReader {
         };
         let frames = export::bodies(Arc::clone(&self.backend), Arc::clone(&self.bucket), vec![wanted]);
         let check = move |frame: VersionFrame| match frame {
-            // Keeps our description of the version, because the body's read is no whole read, and may show older tags.
+            // Send the metadata from our earlier whole read, because the body's ordinary read may show older tags.
             VersionFrame::Version(found) if found.stamp == version.stamp => {
                 Ok(VersionFrame::Version(Box::new(version.clone())))
             }

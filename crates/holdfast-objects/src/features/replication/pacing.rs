@@ -18,8 +18,8 @@ use crate::backend::Backend;
 
 /// A throttled body pauses after this many bytes, which take half a second at the lowest uplink limit.
 const SLICE_BYTES: usize = 32 << 10;
-/// The longest pause within a request, because both ends time out a silent one, and repairs may have booked the uplink
-/// for minutes. The slice stays booked, so the next request waits for the rest.
+/// The longest that the uplink limit pauses a replication request, because both ends time out a silent one. Repairs may
+/// have booked the uplink for minutes, so the next request waits for the remaining time.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 type BodyStream = BoxStream<'static, SendResult<Bytes>>;

@@ -74,7 +74,7 @@ fn due_pass(
     (now_ms >= next_ms && now_ms > progress.unqueued_until_ms).then(|| PassProgress {
         order: orders.order,
         began_ms: now_ms,
-        // The prune limit of an operator's order holds for all attempts at its pass together.
+        // The operator's limit on deletions at the target holds for all attempts at the requested pass together.
         prune_max: replaced.map_or(if is_ordered { orders.prune_max } else { 0 }, |pass| pass.prune_max),
         pruned: replaced.map_or(0, |pass| pass.pruned),
         ..PassProgress::default()
@@ -226,7 +226,7 @@ fn compare(
     (differs, surplus.cloned().collect())
 }
 
-/// Whether the target may serve something else for a key even after the pass has sent it.
+/// Whether a key's current version may differ at the replication target even after the pass has sent the key.
 fn may_differ(
     (ours, theirs): (&[PortableVersion], &[PortableVersion]),
     rule: &ReplicationRule,

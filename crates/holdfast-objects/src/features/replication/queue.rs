@@ -11,7 +11,7 @@ use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::key_listing;
 use crate::storage::queue::{DurableQueue, StoredEntry, entries_in};
 
-/// A count of the queue lists at most this many pages, so that it stays quick behind a backlog of any size.
+/// Counting the replication queue lists at most this many pages, so that it stays quick however long the queue is.
 const COUNTED_PAGES_MAX: usize = 10;
 /// How many queue entries are deleted concurrently: enough to share disk syncs, too few to crowd out clients.
 pub(super) const DELETIONS_AT_ONCE: usize = 64;
@@ -40,7 +40,7 @@ pub struct QueueCount {
     pub(super) has_gap: bool,
     /// The time of the oldest entry, or the time up to which an incomplete count has found none.
     pub(super) oldest_ms: Option<u64>,
-    /// Like `oldest_ms`, but ignoring the entries of the keys that the count was told to except.
+    /// The time of the oldest replication queue entry, ignoring the keys that the caller of the count has excluded.
     pub(super) oldest_other_ms: Option<u64>,
 }
 
@@ -95,7 +95,7 @@ impl<'a> ReplicationQueue<'a> {
             let Some(next) = next else { return Ok(count) };
             after = next;
             if count.oldest_ms.is_none() && time_of(&after) < Some(floor_ms) {
-                // Skips to `floor_ms`, as under load the tombstones before it could use up all pages of every count.
+                // Skip the emptied queue before `floor_ms`, or its tombstones could fill all counted pages.
                 after = queue.position(floor_ms);
             }
         }

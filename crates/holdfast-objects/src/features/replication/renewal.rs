@@ -1,14 +1,15 @@
-//! Keeps two jobs of one bucket from undoing each other's writes at the target (rule M12).
+//! Keeps two replication jobs of one bucket from undoing each other's writes at the target (rule M12).
 //!
-//! Two nodes run the job while they disagree about who is up, and one may send an older state after the other has sent a
-//! newer one. So a job announces itself in the stored progress before it reads a key, and reads the progress after it has
-//! listed entries. Either the first job sees the announcement and keeps its entries, or the second sees their writes.
+//! Two nodes run the job while they disagree about who is up, and one may send an older state after the other has sent
+//! a newer one. So a job announces itself in the stored progress before it reads a key, and reads the progress after it
+//! has listed entries. Either the first job sees the announcement and keeps its entries, or the second sees their
+//! writes.
 //!
-//! **Invariant**: a job reads and sends keys only while its announcement is valid. Announcements are not exclusive, because
-//! that would need consensus, and the replication would stop whenever no majority is reachable.
+//! **Invariant**: a job reads and sends keys only while its announcement is valid. Announcements are not exclusive,
+//! because that would need consensus, and the replication would stop whenever no majority is reachable.
 //!
-//! **Weak**: jobs that cannot read or store announcements, as in a partition or on full disks, only owe a pass once they
-//! learn of each other, and a pass deletes nothing.
+//! **Weak**: jobs that cannot read or store announcements, as in a partition or on full disks, only schedule a pass
+//! once they learn of each other, and a pass deletes nothing.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -81,7 +82,7 @@ impl ReplicationRun {
         if stored.is_ok() {
             return Some(announced);
         }
-        // Sends without a stored announcement if reads still work, as a cluster with full disks must send its backlog.
+        // Replicate without a stored announcement if reads still work, as a cluster with full disks must go on sending.
         let (_, gap) = ReplicationProgress::read_record(backend, self.id).await.ok()?;
         self.progress.lock().is_isolated = true;
         gap.is_empty().then_some(announced)
@@ -128,8 +129,8 @@ impl ReplicationRun {
         end
     }
 
-    /// Delays the deletion of queue entries if `stored` has a recent announcement of another node that `known` lacks.
-    /// Returns whether such a node has a higher priority for this bucket than this node.
+    /// If `stored` newly shows that another node replicates this bucket too, keeps sent queue entries for a resend.
+    /// Returns whether that node has the higher priority for the bucket.
     pub(super) fn note_other_jobs(&self, stored: &Announcements, known: &Announcements) -> bool {
         let (backend, work) = (&self.backend, ReplicationOrders::setting_name(self.id));
         let mut newer = stored.newer_than(known).peekable();

@@ -1,6 +1,6 @@
-//! The steps that must first ask a replica what it has of a key, because the versions concerned are gone here.
+//! Lists and corrects versions that only the replica still has, such as stale delete markers and held versions.
 //!
-//! **Invariant**: no step destroys an object, so none depends on the rule for removals (rule M12).
+//! **Invariant**: no correction destroys an object, so none depends on the rule for removals (rule M12).
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -19,8 +19,8 @@ use crate::features::portable::export::position_after;
 /// How many of a key's newest versions are compared, which also limits the markers that one request removes.
 const NEWEST_VERSIONS: usize = 32;
 
-/// Why a key is compared with the replica, which decides how far versions that are gone here but hide ours there are
-/// corrected. Without any such cause, a version may be a write that this cluster has lost, and must stay current.
+/// Why a key is compared with the replica. This decides whether a version that only the replica has may stop being
+/// current there. Without such a cause it stays current, as it may be a write that this cluster has lost.
 #[derive(Clone, Copy)]
 pub(super) struct ReconcileCause<'a> {
     /// Whether a client has removed a version of the key.
@@ -80,7 +80,7 @@ impl ReplicaWrites<'_> {
         Ok(newest)
     }
 
-    /// Lifts the legal holds of versions at the replica, by sending back its own descriptions without the holds.
+    /// Lifts the legal holds of versions at the replica, by resending the replica's metadata without the hold.
     pub(super) async fn lift_holds(&self, key: &str, mut ids: BTreeSet<String>) -> SendResult<()> {
         let mut versions = Vec::new();
         let lift = |mut version: PortableVersion| {
@@ -109,7 +109,7 @@ impl ReplicaWrites<'_> {
         self.send_alone(key, state).await.0.map(drop)
     }
 
-    /// Corrects a key at the replica as far as `cause` allows, and compares the current versions.
+    /// Makes our current version of a key current at the replica, as far as `cause` allows, and reports any difference.
     pub(super) async fn reconcile(&self, key: &str, cause: ReconcileCause<'_>) -> SendResult<Reconciled> {
         let (ours, mut found) = (self.reader.current_siblings(key).await?, Reconciled::default());
         let mut theirs = self.newest(key).await?;
@@ -133,8 +133,8 @@ impl ReplicaWrites<'_> {
         Ok(found)
     }
 
-    /// Moves our current version above the replica's current one, if that is gone here. A replica ranks by dates and by
-    /// the offered chain, which lacks such a version. Returns whether anything was sent.
+    /// Makes our current version current at the replica, if a version that is gone here hides it there. Ordinary
+    /// sending cannot, as it orders only the versions that we have. Returns whether anything was sent.
     async fn outrank_surplus(
         &self,
         key: &str,

@@ -90,7 +90,7 @@ impl OriginBinding {
         serde_json::to_string(self).unwrap_or_default().into()
     }
 
-    /// Stores this origin binding if the bucket still has `former`, and returns the binding that it has afterwards.
+    /// Stores which origin a replica belongs to, if the stored value is still `former`. Returns the resulting value.
     async fn replace(self, backend: &Backend, bucket: BucketId, former: Option<&Self>) -> BackendResult<Self> {
         let (name, former, new) = (
             bucket_setting_name(bucket, ORIGIN_SETTING),

@@ -1,4 +1,4 @@
-//! Sets and removes the replication rules of a bucket, and orders passes.
+//! Sets and removes the replication rules of a bucket, and lets an operator request a replication pass.
 //!
 //! **Invariants.** Only nodes change a rule, because it makes them write with a remote's secret. Before a bucket's
 //! first rule is stored, homes refuse the writes of servers that do not know of the feature (rule V4).
@@ -25,7 +25,7 @@ use crate::storage::hidden_buckets::HiddenBucket;
 
 /// How long a change of the replication rules waits for the target to identify itself.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
-/// An order to prune lapses after an hour, plus this multiple of the duration of the last pass.
+/// Permission to delete a target's surplus lapses after an hour plus this multiple of the last pass's duration.
 const PRUNE_WITHIN_PASSES: u64 = 3;
 const PRUNE_WITHIN_MS: u64 = 3_600_000;
 
@@ -70,7 +70,7 @@ pub async fn change_replication(
     };
     let orders = ReplicationOrders::change(backend, id, renewed).await?;
     backend.set_configuration(bucket, REPLICATION, Some(document)).await?;
-    // Restores the orders: if this request was very slow, the job has deleted them as those of a removed rule.
+    // Store the replication's control setting again: if this request was very slow, the job has deleted it as unused.
     if ReplicationOrders::read(backend, id).await?.is_none() {
         ReplicationOrders::change(backend, id, |old| old.or(orders)).await?;
     }

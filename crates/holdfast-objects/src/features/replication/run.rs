@@ -41,7 +41,7 @@ const CONTACT_EVERY: Duration = Duration::from_secs(60);
 const SKIPPED_BACKOFF_STEPS: u32 = 2;
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const IDLE_COUNT_EVERY: Duration = Duration::from_secs(15);
-/// The pause after a count or scan of the queue, as a multiple of its duration, because both walk tombstones.
+/// The pause after a count or scan of the replication queue, as a multiple of its duration, as both read tombstones.
 pub(super) const PAUSE_FACTOR: u32 = 5;
 /// A replication that fails for this long, or lags by `BEHIND_AFTER_MS`, is shown in the cluster's status.
 const FAILING_AFTER: Duration = Duration::from_secs(20);
@@ -87,7 +87,7 @@ pub(crate) struct ReplicationRun {
     failures: Mutex<BTreeMap<FailedLoop, (Instant, String)>>,
     /// When a listing of the queue last returned an entry, in Unix milliseconds.
     pub(super) active_ms: AtomicU64,
-    /// The time of the oldest entry that a scan has found since the last count.
+    /// The time of the oldest entry that a scan of the replication queue has found since the queue was last counted.
     pub(super) scanned_ms: AtomicU64,
 }
 
@@ -173,7 +173,7 @@ impl ReplicationRun {
         }
     }
 
-    /// The replication's orders, from this node's copy of the registry.
+    /// The operator's instructions for this replication, such as a requested pass, from this node's registry.
     pub(super) fn orders(&self) -> ReplicationOrders {
         let registry = self.backend.client.registry();
         ReplicationOrders::parse(registry.setting(&ReplicationOrders::setting_name(self.id))).unwrap_or_default()
@@ -302,7 +302,7 @@ impl ReplicationRun {
                 return fail("the target bucket does not exist; create it, in Holdfast by `holdfast mb --replica`");
             }
             TargetKind::Forbidden => {
-                // Schedules a pass, because a 403 is the only sign of a rebuilt store if the target names no identity.
+                // Schedule a pass: if the target reports no bucket id, only a 403 shows that it was rebuilt.
                 if self.progress.lock().target_id.is_empty() {
                     self.owe_pass(self.backend.agreed_ms());
                 }
@@ -366,7 +366,7 @@ impl ReplicationRun {
         }
     }
 
-    /// Reconnects if the remote's address has changed. The new store must prove its kind, and may lack earlier writes.
+    /// Reconnects if the remote's address has changed. It may be another kind of store, and may lack earlier writes.
     fn follow_address(&self) {
         let Some(address) = remote_address(&self.backend, &self.sender.target.rules) else {
             return;
@@ -386,7 +386,7 @@ impl ReplicationRun {
         }
     }
 
-    /// The time, well after the last write, at which the stored timestamps stop, so that an idle job stores nothing.
+    /// The cap on the timestamps of the replication's progress, so that an idle job has nothing new to store.
     fn horizon_ms(&self) -> u64 {
         self.active_ms.load(Ordering::Relaxed) + 2 * lateness_ms(&self.backend)
     }

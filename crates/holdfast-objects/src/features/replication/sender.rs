@@ -76,12 +76,12 @@ pub(super) struct KeySender {
     progress: Arc<Mutex<ReplicationProgress>>,
 }
 
-/// What remains to be done once the target has confirmed a key's state.
+/// What the replication job still has to do for a key after the target has acknowledged its versions.
 #[derive(Default)]
 struct SentState {
     may_differ: bool,
     current_id: Option<String>,
-    /// Whether a queued write has made our current version. Any other may be older than versions this cluster has lost.
+    /// Whether our current version is from a queued write. If not, the replica may have a newer one that we have lost.
     is_current_queued: bool,
     deleted: BTreeSet<String>,
 }
@@ -229,8 +229,8 @@ impl KeySender {
         Ok(state)
     }
 
-    /// Until when a late request can undo what was sent for a key from `begun` on. A replica orders the objects and
-    /// deletions of one job itself, but neither amendments nor a marker that has been removed here.
+    /// Until when a delayed request can undo at the target what was sent for a key from `begun` on. A replica ignores
+    /// one job's outdated puts and deletions, but not outdated amendments or delete markers that were removed here.
     pub(super) fn undoable_until(&self, work: &KeyWork, begun: Instant) -> Option<Instant> {
         let mut kinds = work.entries.iter().map(|entry| entry.write.kind);
         let is_unordered = kinds.any(|kind| matches!(kind, ChangeKind::Amendment | ChangeKind::Removal));
@@ -239,7 +239,7 @@ impl KeySender {
         (abandoned.filter(|_| is_unordered || !self.keeps_versions())).max(late.other_job_until(begun))
     }
 
-    /// Follows up on a sent key, and checks whether the target serves something else. The key must still be claimed.
+    /// After a key was sent, checks whether it still differs at the target. The caller must still hold the key's lock.
     async fn conclude(
         &self,
         reader: &KeyReader,
@@ -279,7 +279,7 @@ impl KeySender {
         }
     }
 
-    /// Records whether the target serves something else for a key that has been sent, and is still claimed.
+    /// Records whether a sent key still differs at the replication target. The caller must still hold the key's lock.
     async fn check(&self, reader: &KeyReader, key: &str, cause: ReconcileCause<'_>) -> SendResult<()> {
         let _permit = self.lookups.acquire().await;
         let may_correct = cause.follows_removal || cause.follows_prune || cause.stored_id.is_some();
@@ -356,7 +356,7 @@ impl KeySender {
     }
 
     async fn send_alone(&self, permits: &SendPermits, work: &KeyWork) -> SendResult<Amount> {
-        // Claims the key only after the permit, so that the queue never waits behind the large objects of a pass.
+        // Lock the key only after getting the permit, so that queued writes never wait behind a pass's large objects.
         let _held = loop {
             let permit = permits.large.acquire().await;
             if let Some(claim) = self.claim(&work.key) {

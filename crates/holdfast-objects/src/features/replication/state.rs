@@ -28,7 +28,7 @@ use crate::storage::hidden_buckets::HiddenBucket;
 /// No pass is scheduled this far ahead, so a later time in the progress stems from a wrong clock.
 const AHEAD_MS_MAX: u64 = 240_000;
 
-/// A replication's orders. Their setting outlives the rules and the bucket, until the job has deleted the queue.
+/// An operator's instructions for a replication. They outlive its rules and bucket, until its queue is deleted.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ReplicationOrders {
@@ -36,11 +36,11 @@ pub(crate) struct ReplicationOrders {
     pub(crate) since_ms: u64,
     /// Whether the target was a Holdfast replica at the first contact. If its kind changes later, it is sent nothing.
     pub(crate) keeps_versions: Option<bool>,
-    /// The number of the last pass that an operator has ordered.
+    /// The sequence number of the last replication pass that an operator has requested.
     pub(crate) order: u64,
     /// How many versions the ordered pass may delete at the target.
     pub(crate) prune_max: u64,
-    /// The ordered pass deletes nothing after this time, because the operator agreed only to the surplus of that day.
+    /// When the operator's permission to delete the target's surplus versions lapses, as it covers no later surplus.
     pub(crate) prune_until_ms: u64,
 }
 
@@ -58,7 +58,7 @@ impl ReplicationOrders {
         Ok(Self::parse(stored.as_ref()))
     }
 
-    /// Edits a replication's stored orders, and returns the result.
+    /// Edits the operator's stored instructions for a replication, and returns the result.
     pub(crate) async fn change(
         backend: &Backend,
         bucket: BucketId,
@@ -88,21 +88,21 @@ pub struct ReplicationProgress {
     pub(super) target_id: String,
     /// No queue entry was older than this time at the last count. Listings begin at it, which skips most tombstones.
     pub(crate) floor_ms: u64,
-    /// `floor_ms` when counts began to have gaps. The floor returns to it, as silent members may hold later entries.
+    /// The queue's scan start (`floor_ms`) when members fell silent. It returns there, as they may hold unseen entries.
     pub(crate) gap_since_ms: Option<u64>,
-    /// Like `floor_ms`, without the entries of the keys that `problems` names.
+    /// The time before which the replication queue is empty, apart from the entries of the failing keys in `problems`.
     pub(crate) confirmed_ms: u64,
-    /// Writes before this time may be neither queued nor sent, so a pass must begin after it. 0 if no pass is owed.
+    /// Writes before this time may be neither queued nor sent, so a replication pass must begin after it. 0: none must.
     pub(crate) unqueued_until_ms: u64,
-    /// The time of the oldest queue entry that was dropped in favour of the owed pass. It still counts for the lag.
+    /// The time of the oldest queue entry that was dropped because a pass will send its key. It counts for the lag.
     pub(crate) replaced_since_ms: Option<u64>,
-    /// Equals `unqueued_until_ms` while dropped queue entries are the only reason for the owed pass.
+    /// Equals `unqueued_until_ms` while the next replication pass is needed only for dropped queue entries.
     pub(crate) replaced_until_ms: u64,
     /// Why nothing is sent to the target at the moment.
     pub failure: Option<String>,
     /// Queued keys that cannot be sent.
     pub problems: KeyList,
-    /// Keys for which the target serves something else, although nothing is left to send.
+    /// Keys whose current version differs at the replication target, although nothing is left to send.
     pub(crate) differing: DifferingKeys,
     /// The latest announcement of each node that has recently replicated the bucket.
     pub(super) senders: Announcements,
@@ -170,13 +170,13 @@ impl ReplicationProgress {
         newest
     }
 
-    /// Merges another node's progress: the keys that it found to differ, its announcements, and the pass that it owes.
+    /// Merges another node's replication progress: the keys that differ, its announcements, and its need for a pass.
     pub(super) fn merge(&mut self, other: &Self) {
         self.differing.merge(&other.differing);
         if let Some(announced_ms) = self.senders.merge(&other.senders)
             && (self.is_isolated || other.is_isolated)
         {
-            // Schedules a pass, as neither job may have known of the other, and each may have overwritten newer state.
+            // Schedule a pass: two nodes may have replicated unaware of each other, and undone each other's writes.
             self.cover_by_pass(announced_ms + ANNOUNCEMENT_SETTLES_WITHIN.as_millis() as u64);
         }
         self.gap_since_ms = self.gap_since_ms.into_iter().chain(other.gap_since_ms).min();
@@ -249,7 +249,7 @@ impl ReplicationProgress {
         oldest_ms.map_or(0, |oldest_ms| unix_ms().saturating_sub(oldest_ms).max(1))
     }
 
-    /// The keys for which the target serves something else, each with an explanation.
+    /// The keys whose current version differs at the replication target, each with an explanation.
     pub fn differences(&self, queue: &QueueCount) -> impl Iterator<Item = (String, String)> {
         self.differing.settled(queue.oldest_other_ms)
     }
@@ -257,7 +257,7 @@ impl ReplicationProgress {
     /// Schedules a new pass, which begins after `after_ms`.
     pub(super) fn owe_pass(&mut self, after_ms: u64) {
         self.unqueued_until_ms = self.unqueued_until_ms.max(after_ms);
-        // Backdates passes that have begun, so that they do not count even if a faster clock has dated them later.
+        // Backdate the passes that have already begun, so that a fast clock cannot make one count as the new pass.
         for pass in self.pass.iter_mut().chain(&mut self.last_pass) {
             pass.began_ms = pass.began_ms.min(after_ms);
         }
@@ -295,7 +295,7 @@ impl ReplicationProgress {
         self.replaced_until_ms = 0;
     }
 
-    /// The time after which a pass must begin, if the reason for that pass is missing from the stored progress `saved`.
+    /// If a replication pass is needed and the stored progress `saved` does not show that: the pass's earliest start.
     pub(super) fn unsaved_pass_ms(&self, saved: &Self) -> Option<u64> {
         let owed_ms = Some(self.unqueued_until_ms).filter(|ms| *ms > saved.unqueued_until_ms);
         // Another job cannot notice announcements that were never stored, so either job may have overwritten the other's
@@ -306,7 +306,7 @@ impl ReplicationProgress {
         owed_ms.max(settled_ms.filter(|ms| !self.is_covered_by_pass(*ms)))
     }
 
-    /// Whether a pass without gaps has sent, or reported as differing, whatever was queued at `queued_ms`.
+    /// Whether a replication pass with complete listings began after `queued_ms`, and so has handled earlier writes.
     fn is_covered_by_pass(&self, queued_ms: u64) -> bool {
         (self.last_pass.as_ref()).is_some_and(|last| last.began_ms > queued_ms && !last.has_gaps)
     }
@@ -328,7 +328,7 @@ impl ReplicationProgress {
         self.replaced_since_ms = Some(self.replaced_since_ms.map_or(since_ms, |earlier| earlier.min(since_ms)));
     }
 
-    /// The earliest date of a write that may be unsent although it is neither queued nor listed as a problem, if any.
+    /// The earliest date of a write that the target may lack, although it is neither queued nor known to fail.
     pub(super) fn unqueued_since_ms(&self) -> Option<u64> {
         let is_complete =
             |last: &PassProgress| !last.has_gaps && last.problems.count <= last.problems.first.len() as u64;

@@ -67,21 +67,21 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Repl
         queue = ReplicationQueue { backend, bucket: id }
             .count(progress.floor_ms, &progress.problems.first)
             .await?;
-        // Rereads the progress, as the job stores a difference before it deletes the entry that the count may miss.
+        // Reread the progress: while we counted the queue, the job may have recorded a differing key and dequeued it.
         progress = ReplicationProgress::read(backend, id, orders.since_ms).await?;
         if let Some(last) = &mut progress.last_pass {
-            // Sets `has_gaps` for a gap in the queue too, because CLIs of all releases then withhold *up to date*.
+            // Also set `has_gaps` if the queue's listing was incomplete, so that no release's CLI prints *up to date*.
             last.has_gaps |= queue.has_gap || had_gap;
         }
         let document = backend.configuration_document(bucket, REPLICATION).await?;
         if document.is_some_and(|document| rules_digest(&document) != progress.rules) {
-            // Reports a pass as owed, because the job has not seen the new rules yet, and will owe one for them.
+            // Report that a replication pass is needed: the job will schedule one when it sees the new rules.
             progress.unqueued_until_ms = backend.agreed_ms();
         }
         let is_new_remote =
             remote_address(backend, &rules).is_some_and(|address| progress.is_of_other_remote(&address));
         if is_new_remote && progress.failure.is_none() && !rules.is_paused() {
-            // Reports a pass as owed: the changed remote may lead to a bucket that the job has not identified yet.
+            // Report that a replication pass is needed, because the changed remote may lead to another bucket.
             progress.owe_pass(backend.agreed_ms());
         }
         BackendResult::Ok(())

@@ -58,7 +58,7 @@ pub(crate) enum SendError {
 }
 
 impl SendError {
-    /// Returns the refusal of a whole key.
+    /// Builds the error for a key of which the replication target accepts no version.
     pub(super) const fn refused(why: String) -> Self {
         Self::Refused { why, accepted: None }
     }

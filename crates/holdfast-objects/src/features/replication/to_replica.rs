@@ -1,7 +1,7 @@
 //! Sends versions and deletions to a Holdfast replica, as the frames of `holdfast_s3::portable`.
 //!
-//! A key is offered in several requests. The first has bodies only for the small versions that the replica probably
-//! lacks. Each later one repeats the chain from the first unconfirmed version on, with the bodies that were asked for.
+//! A key may take several requests. The first describes (*offers*) its versions, with the small bodies that the replica
+//! probably lacks. Each later one repeats them from the first unconfirmed version on, with the requested bodies.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,20 +28,20 @@ pub(super) const BATCH_KEYS: usize = 64;
 /// The most body bytes of a key in a batch, which holds them in memory. A larger key is streamed in its own request.
 pub(super) const BATCHED_BYTES_MAX: u64 = 256 << 10;
 const BATCHED_OFFERS_MAX: usize = VERSIONS_PER_REQUEST_MAX / BATCH_KEYS;
-/// The most versions that one request offers of a single key, leaving room for a predecessor and hidden siblings.
+/// The most versions of one key in a request to a replica, leaving room for the preceding version and for siblings.
 const WINDOW_OFFERS: usize = VERSIONS_PER_REQUEST_MAX / 2;
 /// A key fails after this many requests to the replica in a row that confirm nothing.
 const IDLE_ROUNDS_MAX: u32 = 3;
 
 type FrameStream = BoxStream<'static, SendResult<VersionFrame>>;
 
-/// A version or a deletion that is offered to a replica.
+/// A version or a deletion to send to a replica, which asks for the body if it needs it.
 #[derive(Debug)]
 struct Offer {
-    /// The offered version. For a deletion, only its key and id are set.
+    /// The version to send to the replica. For a deletion, only its key and id are set.
     version: PortableVersion,
     is_deletion: bool,
-    /// If set, the next request includes the body, without this many leading parts.
+    /// If set, the next request to the replica includes this version's body, without this many leading parts.
     body_from: Option<u16>,
     is_answered: bool,
 }
@@ -58,7 +58,7 @@ pub(super) struct ReplicaCurrent {
 /// The outcome of sending one key.
 pub(super) type SentKey = (SendResult<Amount>, ReplicaCurrent);
 
-/// The offers of one key, oldest first, and what has become of them.
+/// The versions and deletions of one key to send to a replica, oldest first, and the replica's answers.
 #[derive(Default, Debug)]
 struct KeyOffers {
     offers: Vec<Offer>,
@@ -98,7 +98,7 @@ impl KeyOffers {
         }
     }
 
-    /// The offers for the next request. Hidden siblings stay together with their null version.
+    /// The range of the key's versions for the next request to the replica. A null version's siblings stay with it.
     fn window(&self) -> Option<Range<usize>> {
         let first = self.offers.iter().position(|offer| !offer.is_answered);
         let first = first.filter(|_| self.failure.is_none())?;
@@ -152,11 +152,11 @@ impl KeyOffers {
             if offer.version.is_hidden_sibling {
                 follows_held_sibling |= receipt == VersionReceipt::Present;
             } else if std::mem::take(&mut follows_held_sibling) && receipt == VersionReceipt::Stored {
-                // Sends the key again, because this version may have replaced the replica's hidden siblings (rule M2).
+                // Send the key again, as this version may have replaced its older siblings at the replica (rule M2).
                 self.failure = Some(SendError::Alone);
             }
             let had_body = offer.body_from.take().is_some();
-            // A version above a missing one is offered again, because it may have to move above the missing one.
+            // Resend a version if the replica still lacks an older one, because it must end up above that one.
             offer.is_answered = !is_chain_broken;
             match receipt {
                 VersionReceipt::Stored => {
@@ -202,15 +202,15 @@ impl KeyOffers {
     }
 }
 
-/// The requests to a replica for keys that were all read after `read_ms`.
+/// Sends requests to a replica, for keys that were all read from this cluster after `read_ms`.
 pub(super) struct ReplicaWrites<'a> {
     pub(super) target: &'a ReplicationTarget,
     pub(super) reader: &'a KeyReader,
     /// A Unix millisecond from before the keys were read, by which the replica orders null versions.
     pub(super) read_ms: u64,
-    /// The highest `read_ms` that this job has used, or that the replica has reported.
+    /// The highest read time that this job has sent, or the replica has reported. Such times order null versions.
     pub(super) latest_read_ms: &'a AtomicU64,
-    /// The job's progress, which records from each answer which replica has given it.
+    /// The replication's progress, which records the id of the replica that has answered.
     pub(super) progress: &'a Mutex<ReplicationProgress>,
 }
 
@@ -235,7 +235,7 @@ impl ReplicaWrites<'_> {
         keys.into_iter().map(KeyOffers::outcome).collect()
     }
 
-    /// Sends one request with the next offers of all keys. Returns false if there was nothing to send.
+    /// Sends the next versions of all these keys to the replica in one request. Returns false if none were left.
     async fn batch_round(&self, keys: &mut [KeyOffers]) -> bool {
         let (mut windows, mut reads) = (Vec::new(), Vec::new());
         for (index, key) in keys.iter_mut().enumerate() {
@@ -296,7 +296,7 @@ impl ReplicaWrites<'_> {
     }
 
     async fn post(&self, frames: FrameStream, offer_count: usize) -> SendResult<(Vec<VersionReceipt>, StreamEnd)> {
-        // Waits for the uplink time that earlier requests have booked beyond their pauses (rule Z4).
+        // Wait until earlier requests, whose pauses were capped, are back within the uplink's rate limit (rule Z4).
         self.target.backend.client.await_uplink(0).await;
         let (frames, end) = post_frames(self.target, &self.reader.bucket, self.read_ms, frames).await?;
         if let Some(id) = &end.replica {

@@ -36,7 +36,7 @@ use crate::storage::queue::{DurableQueue, item_of};
 
 /// The most queued keys that expiry holds in memory. Beyond them, every later version counts as unsent.
 const QUEUED_KEYS_MAX: usize = 10_000;
-/// How long a replica's confirmation permits expiries. A failback undoes expiries after a promotion (rule M14).
+/// How long objects may expire after the replica said it is not promoted. A failback undoes later expiries (rule M14).
 const ANSWER_VALID_FOR: Duration = Duration::from_secs(1);
 /// A target that takes longer to confirm its origin counts as unreachable.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -46,7 +46,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 enum OriginRole {
     Unasked,
     Confirmed(Instant),
-    /// The target has not confirmed. This lasts for the lifecycle pass, so that it waits for at most one timeout.
+    /// The target has not confirmed that we are its origin. This holds for the whole lifecycle pass, to wait only once.
     Doubtful,
 }
 
@@ -175,7 +175,7 @@ impl UnsentVersions {
             backend: Arc::clone(backend),
             rules: Arc::clone(&self.rules),
         };
-        // Greets the replica too: after a failback to another cluster it is open again, but refuses this origin.
+        // Also test that the replica accepts us: after a failback to another cluster it is a replica of that one.
         greet_replica(&target, bucket).await.map(|()| true)
     }
 

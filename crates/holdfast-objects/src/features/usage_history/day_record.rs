@@ -33,7 +33,7 @@ impl DayRecord {
                 hours.entry(step_of_day / STEPS_PER_HOUR).or_default().add(counts);
             }
         }
-        // Drops the least busy buckets until the record fits into a row. The steps alone always fit.
+        // Drop the least busy buckets until the day's usage record fits into a row. The five-minute totals always fit.
         let weight = |hours: &BTreeMap<u64, LoadCounts>| {
             hours
                 .values()

@@ -39,19 +39,19 @@ const LOAD_PREFIX: &str = "load/";
 /// The key prefix of expiry's checkpoints, `expiry/BUCKET/SHARD`, in the usage bucket, which is hidden since 0.3.0.
 pub(crate) const CHECKPOINT_PREFIX: &str = "expiry/";
 const STORED_KEY: &str = "stored";
-/// Unless somebody asks for the history, its bucket is created only this many steps after the first request. So a
-/// cluster that is started for a test stores nothing but what the test writes.
+/// Unless somebody asks for the usage history, its bucket is created only this many five-minute intervals after the
+/// first request. So a cluster that is started for a test stores nothing but what the test writes.
 const CREATED_AFTER_STEPS: u32 = 3;
 const READS_AT_ONCE: usize = 16;
-/// The most unsaved steps of load that a member reports: two hours, as receivers keep only a few hundred datagrams.
+/// The most five-minute intervals of unsaved load that a member reports, as receivers buffer few datagrams.
 const UNSAVED_STEPS_MAX: usize = 24;
 const STEPS_PER_DATAGRAM: usize = 8;
 
-/// The load in some five-minute steps that a server could not store.
+/// The request counts of five-minute intervals that a server could not store in the usage history.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UnsavedLoad {
     writer: String,
-    /// For each unsaved step: its day, its number within that day, and its whole load.
+    /// For each unsaved five-minute interval: its day, its number within that day, and its request counts.
     steps: Vec<(u64, u64, LoadCounts)>,
 }
 
@@ -59,8 +59,8 @@ pub struct UsageHistory {
     backend: Arc<Backend>,
     /// Distinguishes the records of this run of this server from all others.
     writer: u128,
-    /// This run's records of today and yesterday, each with whether it has changed since it was written. The lock is
-    /// held during a write, so that an older record never replaces a newer one.
+    /// This process's usage records of today and yesterday, each with whether it has changed since it was written. The
+    /// lock is held during a write, so that an older record never replaces a newer one.
     days: Mutex<BTreeMap<u64, (DayRecord, bool)>>,
 }
 
@@ -81,7 +81,7 @@ impl UsageHistory {
         self.step_ms() * STEPS_PER_DAY
     }
 
-    /// Saves the load after each step in which this server had requests. It never returns.
+    /// Saves this server's load after each five-minute interval in which it had requests. It never returns.
     pub async fn record(&self) {
         let step = Duration::from_millis(self.step_ms());
         // Staggers the servers' writes, so that only the first server counts the buckets.
@@ -265,7 +265,7 @@ impl UsageHistory {
                 });
                 let mut records = reads.buffer_unordered(READS_AT_ONCE).boxed();
                 while let Some((record, key)) = records.try_next().await? {
-                    // A step reported as unsaved replaces the saved one, because the report includes what was saved.
+                    // A server's reported load for an interval replaces its saved load, which the report includes.
                     let mut record = record.unwrap_or_default();
                     record
                         .steps

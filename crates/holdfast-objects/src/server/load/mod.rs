@@ -85,7 +85,7 @@ pub struct MeteredRequest<'a> {
     pub object: Option<&'a str>,
     /// Who has sent the request. `None` if it is not signed, or its signature is wrong.
     pub principal: Option<&'a str>,
-    /// The parts of the operation's name. They are joined only while somebody runs `holdfast top`.
+    /// The pieces of the request's operation name. They are joined only while somebody runs `holdfast top`.
     pub operation: &'a [&'a str],
     pub bytes_in: u64,
     pub bytes_out: u64,

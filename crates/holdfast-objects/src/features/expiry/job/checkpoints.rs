@@ -20,7 +20,7 @@ use crate::storage::hidden_buckets::HiddenBucket;
 /// How many times a day (hourly) expiry retries a shard that had failures, or versions awaiting replication.
 const RETRIES_PER_DAY: u64 = 24;
 
-/// The progress of expiry's walk through one index shard. The field order makes later checkpoints compare greater.
+/// The progress of the lifecycle scan of one index shard. The field order makes later checkpoints compare greater.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(super) struct ShardCheckpoint {
     /// Identifies the bucket's lifecycle rules and settings. A checkpoint made under different ones is ignored.
@@ -49,7 +49,7 @@ impl ShardCheckpoint {
         }
     }
 
-    /// When the shard's next expiry walk is due.
+    /// When the shard's next lifecycle scan is due.
     pub(super) const fn next_walk_ms(&self, day_ms: u64) -> u64 {
         if self.needs_retry {
             retry_ms(self.began_ms, day_ms)
@@ -58,9 +58,9 @@ impl ShardCheckpoint {
         }
     }
 
-    /// The latest known walk if it is unfinished or no new walk is due yet, or else the new walk `self`.
+    /// The shard's latest checkpoint if its lifecycle scan is unfinished or no new one is due, or else `self`.
     fn or_latest_of(self, known: impl Iterator<Item = Self>, day_ms: u64) -> Self {
-        // Ignores walks that a wrong clock has dated in the future, which would suspend expiry until that date.
+        // Ignores checkpoints that a wrong clock has dated in the future, which would suspend expiry until then.
         let latest_ms = self.began_ms + day_ms / RETRIES_PER_DAY;
         let latest = known
             .filter(|other| other.rules == self.rules && other.began_ms <= latest_ms)
@@ -80,7 +80,7 @@ fn key_of(bucket: BucketId, shard: u16) -> String {
 }
 
 impl ExpiryCheckpoints {
-    /// The checkpoint of the shard's unfinished or still valid walk, or else `new`. Unreadable ones count as absent.
+    /// The checkpoint from which a shard's lifecycle scan continues, or `new` if a new scan is due or none is readable.
     pub(super) async fn resume(
         &self,
         backend: &Backend,

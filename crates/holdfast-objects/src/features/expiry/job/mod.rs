@@ -83,7 +83,7 @@ impl PartialEq for BucketRules {
 /// The versions of a key that a listing has shown to be due for expiry, oldest first.
 struct DueKey {
     key: String,
-    /// Each due version with its successor, which is `None` for the current version.
+    /// Each expired version's rank, with the next newer version, from which it ages. `None` for the current one.
     versions: VecDeque<(VersionRank, Option<Successor>)>,
 }
 
@@ -95,7 +95,7 @@ pub(crate) struct ExpiryPass {
     begun: Instant,
     confirmed: Option<Instant>,
     shards_left: VecDeque<u16>,
-    /// The shard that `checkpoint`, `walk` and the due keys belong to.
+    /// The index shard that is being scanned for expired objects.
     shard: Option<u16>,
     checkpoint: ShardCheckpoint,
     walk: VersionWalk,
@@ -307,7 +307,7 @@ impl ExpiryPass {
             return Ok(self.open_next_shard(job).await);
         };
         if !own_shards(backend, &self.plan.bucket).contains(&shard) {
-            // The shard's own member has returned. We drop our checkpoint, which would overwrite that member's.
+            // The member that normally expires this shard is back. Drop our checkpoint, which would overwrite its own.
             self.unsaved.remove(&shard);
             (self.shard, self.is_whole) = (None, false);
             return Ok(ControlFlow::Continue(()));
@@ -321,10 +321,10 @@ impl ExpiryPass {
         if let Err(error) = self.advance_shard(backend, &rules, shard).await {
             self.fail(error);
             (self.shard, self.is_whole) = (None, false);
-            // Ends a failed walk after a day, so that a page that keeps failing cannot block the keys before it.
+            // Restart a failing lifecycle scan after a day, so that one bad page cannot block the keys before it.
             self.checkpoint.has_ended = self.at_ms >= self.checkpoint.began_ms + day_ms;
         }
-        // Checkpoints only when no due keys remain, because the walk is ahead of them, and a restart would skip them.
+        // Advance the checkpoint only when all listed keys are expired, or a restart would skip the remaining ones.
         if self.due_keys.is_empty() {
             self.walk.after_key().clone_into(&mut self.checkpoint.after);
             job.checkpoints
@@ -349,7 +349,7 @@ impl ExpiryPass {
             self.saved.get_or_insert(self.begun);
         }
         (self.shard, self.walk) = (Some(shard), VersionWalk::after(self.checkpoint.after.clone()));
-        // Multipart uploads can only be listed for a whole bucket, so the walk of shard 0 handles them.
+        // Multipart uploads can only be listed for a whole bucket, so the lifecycle scan of shard 0 aborts them.
         self.after_upload = (shard == 0).then(UploadPosition::default);
         (self.due_keys, self.due_uploads) = Default::default();
         self.close_shard_if_ended(job.backend.lifecycle_day_ms);
@@ -432,7 +432,7 @@ impl ExpiryPass {
                         unsent.holds(version.key, version.modified_ms, version.is_marker, successor.is_none())
                     };
                     if self.unsent.as_ref().is_some_and(is_unsent) {
-                        // Newer versions wait too, because removing this version's successor would reset its age.
+                        // Newer versions must not expire either: this unreplicated one ages from the next newer one.
                         self.waiting += 1;
                         self.checkpoint.needs_retry = true;
                         break;
@@ -452,7 +452,7 @@ impl ExpiryPass {
         Ok(())
     }
 
-    /// Expires the oldest due version of each of the next keys.
+    /// Takes a batch of keys that have expired versions, and deletes or hides the oldest such version of each.
     async fn expire_batch(&mut self, backend: &Backend, rules: &LifecycleRules) {
         let keys: Vec<DueKey> = self.due_keys.drain(..AT_ONCE.min(self.due_keys.len())).collect();
         let mut expiries = Vec::new();
@@ -463,7 +463,7 @@ impl ExpiryPass {
         for (mut due, result) in keys.into_iter().zip(results) {
             due.versions.pop_front();
             if result.is_err() {
-                // Newer versions wait for the next pass, because removing this version's successor would reset its age.
+                // Newer versions expire in a later pass, because the version that failed ages from the next newer one.
                 self.walk.leave_long_key();
             } else if !due.versions.is_empty() {
                 self.due_keys.push_back(due);
@@ -513,8 +513,8 @@ impl ExpiryPass {
         Ok(current.as_ref() == Some(document) && client.bucket(&bucket.name).await?.is_some_and(is_same))
     }
 
-    /// Reads which versions the replication target lacks, once per pass. Returns false if the replication rules have
-    /// changed since the due keys were chosen.
+    /// Reads which versions the replication target lacks, once per lifecycle pass. Returns false if the replication
+    /// rules have changed since the expired keys were listed.
     async fn follow_replication(&mut self, backend: &Backend) -> BackendResult<bool> {
         let bucket = &self.plan.bucket;
         let document = UnsentVersions::document_of(backend, bucket).await?;
@@ -528,7 +528,7 @@ impl ExpiryPass {
         Ok(self.due_keys.is_empty())
     }
 
-    /// Leaves the replicated keys that are due to a later pass, if their replica may have been promoted (rule J3).
+    /// Postpones the expiry of replicated keys to a later pass, if their replica may have been promoted (rule J3).
     async fn hold_if_replaced(&mut self, backend: &Arc<Backend>) {
         let Some(unsent) = &mut self.unsent else { return };
         let replicated = self.due_keys.iter().filter(|due| unsent.is_replicated(&due.key));
