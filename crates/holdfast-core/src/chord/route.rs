@@ -12,7 +12,7 @@ const NAMED: usize = 4;
 /// The next hop of a Chord lookup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Hop {
-    /// Candidates for the owner: the first live node in this list owns the position.
+    /// The nodes that may own the position on the Chord ring: the first live one in this list owns it.
     Owners(Vec<ChordPeer>),
     /// Nodes that lie before the target position and closer to it, nearest first. Empty if none is known.
     Closer(Vec<ChordPeer>),

@@ -74,8 +74,9 @@ impl Absent {
         self.contacts.iter().map(member).collect()
     }
 
-    /// The replaced sibling of a garbage note, if its body may be removed once the present members agree. The body must
-    /// be old for all absent members or new for all (rule X1), because they may have passed a sibling among themselves.
+    /// The overwritten sibling that a garbage row names, if its body may be freed without the absent members. The body
+    /// must predate all their last comparisons or postdate all their departures (rule X1), as they may pass siblings to
+    /// each other.
     pub(super) fn replaced_sibling(&self, step: &GcStep<'_>, key: &[u8], place: &Place) -> Option<ReplacedSibling> {
         let (dot, span_ms, planted) = (dropped_dot(key)?, step.config().commit_span_ms(), step.config().planted);
         let contacts = || self.contacts.iter().map(|(_, contact)| *contact);

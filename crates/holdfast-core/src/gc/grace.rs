@@ -18,8 +18,8 @@ const ROOM_PER_GARBAGE: u64 = 4;
 /// The shortest interval between two checks of the disks' free space, in milliseconds.
 const ROOM_CHECK_MS: u64 = 1_000;
 
-/// A pass that a full disk triggers is delayed by a gate's wait divided by this number, so that it includes all
-/// deletions of one command. The later deletions would otherwise wait for two gates.
+/// When a disk fills up, garbage collection starts after the gate's wait divided by this number, so that it includes
+/// all deletions of one command. The later deletions would otherwise wait twice.
 const GATHERINGS_PER_GATE: u64 = 30;
 
 /// The fraction of garbage collection's usual delays that the disks' free space allows, in thousandths.
@@ -30,7 +30,7 @@ impl Grace {
     pub(super) const WHOLE: Self = Self(1_000);
 
     fn now(step: &GcStep<'_>) -> Self {
-        // Ignores garbage that waits for an absent member, because shorter delays would not free it sooner.
+        // Ignores garbage that an absent member blocks, because a shorter grace period would not free it sooner.
         let garbage_bytes = step.garbage().index().bytes().saturating_sub(step.gc.held_bytes);
         if garbage_bytes == 0 {
             return Self::WHOLE;
@@ -108,7 +108,7 @@ impl GarbageCollection {
         } else {
             body_wait_ms(config, self.grace)
         };
-        // Skips bodies that are past their delay: absent members or hints block them, so they predict nothing.
+        // The estimate skips dead bodies past their grace period: absent members or hints block them.
         let from_ms = if self.held_bytes > 0 {
             self.wall_ms.saturating_sub(wait_ms)
         } else {

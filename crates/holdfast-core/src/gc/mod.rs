@@ -1,10 +1,10 @@
 //! Garbage collection: deletes chunks that no sibling references any more, and tombstones that no home needs (rules
 //! D10, G1 to G3).
 //!
-//! The replica stores a *note* for each piece of garbage as it writes (`replica/garbage`), and [`sweep`] finds what no
-//! note covers. A `pass` through the notes is cut into *collections*, and [`collect`] deletes the garbage of each, once
-//! every member agrees. Replaced bodies need not wait for the members that are [`absent`], which later make the
-//! removals that are [`owed`]. `grace` shortens the wait on full disks.
+//! The replica stores a *garbage row*, or *note*, for each piece of garbage as it writes (`replica/garbage`), and
+//! [`sweep`] finds what no note covers. A `pass` through the notes is cut into *collections*, and [`collect`] deletes
+//! the garbage of each, once every member agrees. Replaced bodies need not wait for the members that are [`absent`],
+//! which later make the removals that are [`owed`]. `grace` shortens the wait on full disks.
 
 pub(crate) mod absent;
 pub(crate) mod collect;
@@ -43,8 +43,7 @@ const RETRY_MS: u64 = 60_000;
 /// garbage notes, so this bounds how often one note is read, however long that time is.
 const PASSES_PER_WAIT: u64 = 6;
 
-/// Garbage counts as overdue this many gate waits after the pass that should have collected it. The last home of a key
-/// needs five.
+/// Garbage is reported as overdue once it is late by this multiple of the gate's wait. A key's last home needs five.
 const OVERDUE_GATES: u64 = 10;
 
 /// How long a replaced body stays for its readers, in milliseconds.
@@ -99,13 +98,13 @@ pub(crate) struct GarbageCollection {
 }
 
 impl GarbageCollection {
-    /// The number of running collections of garbage. Most of them only wait at their gate.
+    /// The number of running garbage collections. Most of them only wait for messages in flight to expire.
     pub(crate) const fn collections(&self) -> usize {
         self.pass.collections
     }
 
-    /// When the next collection is due, in monotonic microseconds. `None` while it must wait for a running collection,
-    /// or when there is no garbage.
+    /// When the next garbage collection should start, in monotonic microseconds. `None` while it must wait for a
+    /// running one, or when there is no garbage.
     pub(crate) const fn next_collection_us(&self, garbage: &GarbageIndex) -> Option<u64> {
         if self.pass.wants_collection() {
             Some(self.pass.began_us)
@@ -132,8 +131,8 @@ impl GarbageCollection {
         }
     }
 
-    /// Makes all bodies that are garbage by now due at once, for an operator. Returns how many gate waits it takes
-    /// until they are gone, which is two if a running pass must end first.
+    /// Skips the grace period of all present dead bodies, for an operator. Returns the time until they are freed, as a
+    /// multiple of the gate's wait: 1, or 2 if a running pass must end first.
     pub(crate) fn free_space(&mut self, now_us: u64) -> u64 {
         self.free_asked_us = Some(now_us);
         self.must_pass_again = true;
@@ -182,7 +181,7 @@ impl<'a> GcStep<'a> {
     /// Handles an absent member's return: schedules the removals that it has missed, and a pass for blocked garbage.
     pub(crate) fn member_heard(&mut self, member: NodeId) {
         if let Some(left_ms) = self.garbage_mut().member_heard(member) {
-            // A short absence misses no removals: collections skip only members absent at both ends of the gate.
+            // Garbage is deleted without a member only if it is absent for a gate's whole wait, so skip short absences.
             if self.now().wall_ms.abs_diff(left_ms) >= self.config().gate_ms() / 2 {
                 self.gc.owed.member_returned(member, self.now().mono_us);
             }
@@ -200,7 +199,7 @@ impl<'a> GcStep<'a> {
         possible_holders(self.layout()).filter(|member| !self.gc.pass.is_absent(*member))
     }
 
-    /// Begins a collection if one is due, and returns the key of the garbage note at which it starts.
+    /// Starts a garbage collection if it is time to, and returns the key of its first garbage row.
     fn begin_collection(&mut self) -> Option<Vec<u8>> {
         let now = self.now();
         (self.gc.wall_ms, self.gc.mono_us) = (now.wall_ms, now.mono_us);
@@ -218,7 +217,7 @@ impl<'a> GcStep<'a> {
         self.gc.pass.next_from.take()
     }
 
-    /// Records the end of a collection. If it was the last one of the collector's pass, schedules the next pass.
+    /// Records that a garbage collection has ended. After the last one of a pass, schedules the next pass.
     fn end_collection(&mut self) {
         let (now, config, retry_us) = (self.now(), self.config(), self.retry_us());
         let gc = &mut *self.gc;

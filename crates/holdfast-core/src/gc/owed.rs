@@ -27,7 +27,7 @@ const RESENDS_MAX: u32 = 40;
 /// The schedule for replaying the chunk removals that absent members have missed.
 #[derive(Default)]
 pub(super) struct OwedRemovals {
-    /// The member that has most recently returned since the last replay of missed removals began.
+    /// The member that returned last, if one has returned since missed chunk deletions were last replayed.
     returned: Option<NodeId>,
     is_running: bool,
     /// Whether the last replay of missed removals has failed before its end.
@@ -46,10 +46,10 @@ pub(crate) struct OwedRemovalsOp {
     requests: GcRequests,
     /// The key at which the next page of missed removals begins, or `None` after the last page.
     cursor: Option<Vec<u8>>,
-    /// The keys of the present page's notes, and their chunks that the members have not been asked to remove yet.
+    /// The keys of the present page of missed deletions, and the chunks that members are yet to be asked to delete.
     keys: Vec<Vec<u8>>,
     unremoved: VecDeque<ChunkRange>,
-    /// Whether all members take part in this replay of missed removals, so that its notes can be deleted afterwards.
+    /// Whether all members take part in this replay of missed chunk deletions, so that their rows can go afterwards.
     is_final: bool,
     wake_us: u64,
 }
@@ -104,7 +104,7 @@ impl OwedRemovalsOp {
         }
         let keys = core::mem::take(&mut self.keys);
         if self.is_final {
-            // While a collection is removing chunks, no page is the last: it may have added notes behind the cursor.
+            // A running garbage collection may add missed deletions behind the cursor, so no page counts as the last.
             let is_last_page = self.cursor.is_none() && step.gc.pass.removing == 0;
             step.garbage_mut().forget_owed(keys, is_last_page);
         }
@@ -127,7 +127,7 @@ impl OwedRemovalsOp {
         self.advance(step)
     }
 
-    /// Stores the next wake-up time after an event, or ends the replay of missed removals.
+    /// Stores the next wake-up time, or ends the replay of the chunk deletions that absent members missed.
     fn conclude(&mut self, step: &mut GcStep<'_>, outcome: Result<Progress, Blocked>) -> Progress {
         if let Ok(Progress::Until(wake_us)) = outcome {
             self.wake_us = wake_us;

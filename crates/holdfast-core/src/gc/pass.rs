@@ -22,16 +22,16 @@ const REMOVING_MAX: usize = 8;
 pub(super) struct CollectorPass {
     /// When the collector's pass began, in monotonic microseconds.
     pub(super) began_us: u64,
-    /// The key at which the next collection begins. `None` while one is still selecting its garbage, and at the end.
+    /// The garbage row at which the next collection begins. `None` while one is still selecting rows, and at the end.
     pub(super) next_from: Option<Vec<u8>>,
-    /// The number of running collections in this pass.
+    /// The number of running garbage collections, each of which covers one range of this pass's garbage rows.
     pub(super) collections: usize,
-    /// The number of running collections that have passed the gate, and are removing garbage.
+    /// The number of garbage collections that have finished the gate's wait, and are deleting.
     pub(super) removing: usize,
-    /// This node's partitions that had hints when the pass met its first due note, each with a holder. The pass takes
-    /// only replaced bodies from them, so that it does not ask about a whole backlog that could not pass the gate.
+    /// This node's partitions that had hints when the pass first found garbage to collect, each with a holder. Hints
+    /// block their garbage, so the pass asks only about the overwritten bodies that rule X1 may free.
     pub(super) hinted: Option<BTreeMap<Partition, NodeId>>,
-    /// The members that were down when the pass met its first due note. `None` if all must answer (no rule X1).
+    /// The down members for which this garbage collection does not wait (rule X1). `None` if all must answer.
     pub(super) absent: Option<Absent>,
     /// The bytes of garbage that this pass has skipped because of absent members or undelivered hints.
     pub(super) held_bytes: u64,
@@ -39,8 +39,8 @@ pub(super) struct CollectorPass {
     pub(super) blocked_by: Option<(NodeId, GcBlocker)>,
     /// Whether this pass has left garbage that an early retry may collect.
     pub(super) must_retry: bool,
-    /// When the gate opens for the pass's first collection, in monotonic microseconds. That proves nothing about the
-    /// garbage that later collections have selected (rule G1).
+    /// When the gate's wait ends for the pass's first garbage collection, in monotonic microseconds. Later collections
+    /// must do their own wait (rule G1).
     pub(super) first_gate_us: Option<u64>,
 }
 
@@ -85,7 +85,7 @@ impl CollectorPass {
 }
 
 impl Default for CollectorPass {
-    /// A collector's pass that has already ended.
+    /// A pass of the garbage collector that is not running.
     fn default() -> Self {
         Self {
             next_from: None,

@@ -25,7 +25,7 @@ pub(super) struct Recheck {
     have_disks_changed: bool,
 }
 
-/// A hash that changes whenever a member's disk with garbage notes may have been lost, or has handed over its records.
+/// A hash of the members' disks and roles. If it changes, rows that list garbage may have been lost.
 fn disks_hash(step: &GcStep<'_>) -> u64 {
     let (layout, mut hasher) = (step.layout(), blake3::Hasher::new());
     hasher.update(&[layout.is_joint().into()]);

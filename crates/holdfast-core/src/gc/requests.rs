@@ -18,7 +18,7 @@ use crate::types::place::Place;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Progress, RESEND_MS};
 
-/// The most parts, tombstones or garbage notes in one request. The member reads a few rows for each, all in one step.
+/// The most items in one request of the garbage collector. The member reads a few rows for each, without a pause.
 const NAMES_AT_ONCE: usize = 128;
 
 /// The member that blocks a collection or a sweep, and the reason.
@@ -43,8 +43,8 @@ pub(super) struct GcRequests {
     queued: BTreeMap<NodeId, VecDeque<GcRequest>>,
     /// The outstanding requests, at most one for each member.
     awaited: BTreeMap<NodeId, GcRequest>,
-    /// Whether this node has yet to serve its request to itself, which gets a step of its own. Otherwise a node that
-    /// asks only itself would go through all its garbage within one input.
+    /// Whether the collector's request to its own node is still to be served, as a separate event. Otherwise a node
+    /// that asks only itself would go through all its garbage without a pause.
     is_own_due: bool,
     resends: u32,
     resends_max: u32,
@@ -92,7 +92,7 @@ impl GcRequests {
         }
     }
 
-    /// Queues a request to each of `holders` to remove the next chunks of `unremoved`.
+    /// Queues a request to each of `holders` to delete the next garbage chunks, which are taken from `unremoved`.
     pub(super) fn queue_removal(
         &mut self,
         unremoved: &mut VecDeque<ChunkRange>,

@@ -39,19 +39,19 @@ use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 
-/// The most chunk headers that the sweep reads in one step.
+/// The most chunk headers that the sweep for unreferenced chunks reads between two pauses.
 const HEADERS_AT_ONCE: usize = 128;
 
-/// The most partitions or single chunks that the sweep reads in one step. Each may cost a seek.
+/// The most partitions or single chunks that the garbage sweep reads between two pauses. Each may cost a seek.
 const SPANS_AT_ONCE: usize = 32;
 
 /// The sweep batches this many parts before it asks their homes whether they are referenced.
 const ASK_FROM_PARTS: usize = 128;
 
-/// The most uploads that the sweep checks in one step. Each of them may have to be aborted.
+/// The most multipart uploads that are checked for expiry between two pauses. Each may have to be aborted.
 const UPLOADS_AT_ONCE: usize = 8;
 
-/// The pause between two steps of the sweep, in milliseconds. For a million chunks the pauses add up to 80 s.
+/// The pause of the sweep for unreferenced chunks, in milliseconds. For a million chunks the pauses add up to 80 s.
 const STEP_MS: u64 = 10;
 
 /// How often the sweep resends an unanswered request before it leaves those parts to the next sweep. Reading the rows
@@ -87,7 +87,7 @@ fn first_home(step: &GcStep<'_>, place: &Place) -> Option<NodeId> {
     homes_to_ask(step, place).into_iter().find(can_answer)
 }
 
-/// What the sweep does with the present batch of parts.
+/// The state of the sweep for unreferenced chunks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Finding,
@@ -100,18 +100,18 @@ enum Stage {
 pub(crate) struct SweepOp {
     /// The spans of the chunk index that the sweep has yet to read, in the order of the partitions.
     spans: VecDeque<ChunkSpan>,
-    /// The unswept chunks that this sweep checks. Those that it does not find in an object become unswept again.
+    /// The chunks not yet known to belong to an object, which this sweep checks. Those still in doubt are put back.
     taken: BTreeMap<Partition, Unswept>,
     recheck: Recheck,
-    /// The partitions in which the sweep has found chunks to ask about, and whose watermarks are not advanced yet.
+    /// The partitions with possibly unreferenced chunks, for which the sweep's progress is not stored yet.
     asked_in: BTreeSet<Partition>,
-    /// The chunks of the batch that have not been found in an object, with their commit deadlines.
+    /// The chunks being checked that no object is known to reference yet, with their commit deadlines.
     chunks: Vec<(Partition, ChunkId, u64)>,
     /// The key at which the scan for expired uploads continues, or `None` when it is done. It runs after the chunks.
     uploads_from: Option<Vec<u8>>,
-    /// The batch of parts whose commit deadline has passed, and how much of each the sweep has found on this disk.
+    /// The possibly abandoned body parts, whose commit deadline has passed, and how much of each is on this disk.
     parts: BTreeMap<(Place, PartId), PartSeen>,
-    /// The requests that ask the homes whether the batch's parts are still referenced.
+    /// The requests that ask the homes whether an object still references the possibly abandoned parts.
     requests: GcRequests,
     stage: Stage,
     wake_us: u64,
@@ -165,7 +165,7 @@ impl SweepOp {
         }
     }
 
-    /// Reads more chunk headers, or asks the homes once the sweep has found enough parts.
+    /// Reads more chunk headers, or once there are enough, asks the homes whether objects reference those chunks.
     fn walk(&mut self, step: &mut GcStep<'_>) -> Progress {
         let is_over = self.spans.is_empty();
         if self.parts.len() >= ASK_FROM_PARTS || is_over && !self.parts.is_empty() {
@@ -261,10 +261,10 @@ impl SweepOp {
         self.advance(step)
     }
 
-    /// Returns the chunks not found in an object to the unswept ones, and advances finished partitions' watermarks.
+    /// Leaves the chunks not found in an object to a later sweep, and stores the progress of finished partitions.
     ///
-    /// Chunks noted as garbage are swept again only if their partition's list has room. They include all deletions of
-    /// the last hour, whose old deadlines would have the next sweep ask about every younger chunk, day after day.
+    /// Chunks recorded as garbage are checked again only if their partition's list has room. They include all deletions
+    /// of the last hour, whose old deadlines would have the next sweep ask about every younger chunk, day after day.
     fn settle_batch(&mut self, step: &mut GcStep<'_>, noted: &BTreeSet<PartId>) {
         for (partition, id, deadline_ms) in self.chunks.drain(..) {
             if !noted.contains(&id.part) || step.unswept(partition).has_room() {
@@ -291,7 +291,7 @@ impl SweepOp {
         self.advance(step)
     }
 
-    /// Waits for the homes' answers, or moves the sweep to its next stage once all have arrived.
+    /// Waits for the homes to say which chunks they reference, and continues the sweep once all have answered.
     fn advance(&mut self, step: &mut GcStep<'_>) -> Progress {
         match self.requests.advance(step) {
             Ok(Some(progress)) => progress,
@@ -304,7 +304,7 @@ impl SweepOp {
         }
     }
 
-    /// Leaves the batch's parts to the next sweep, because a home cannot answer.
+    /// Leaves the possibly unreferenced chunks to the next sweep, because a home cannot answer.
     fn skip_batch(&mut self, step: &mut GcStep<'_>) -> Progress {
         self.settle_batch(step, &BTreeSet::new());
         self.stage = Stage::Finding;
@@ -327,7 +327,7 @@ impl SweepOp {
         let mut noted: BTreeSet<PartId> = parts.keys().map(|(_, part)| *part).collect();
         if !step.is_planted(Planted::AbandonedKept) {
             let grown = step.garbage_mut().note_abandoned(parts);
-            // Parts whose note grew stay unswept: a collection that read the shorter note may soon delete it.
+            // Check again later the parts whose garbage row grew: a collection that read the old row may delete it.
             if step.gc.pass.removing > 0 {
                 noted.retain(|part| !grown.contains(part));
             }

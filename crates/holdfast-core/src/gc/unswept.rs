@@ -21,7 +21,7 @@ const LISTED_MAX: usize = 32;
 
 /// The chunks of one partition that no sweep has found in an object yet.
 pub(super) struct Unswept {
-    /// All chunks with this commit deadline or a later one count as unswept, without being listed.
+    /// The next garbage sweep checks all chunks with this commit deadline or a later one, even if they are not listed.
     pub(super) from_ms: u64,
     /// The unswept chunks that are listed individually, sorted by commit deadline.
     pub(super) listed: Vec<(u64, ChunkId)>,
@@ -37,8 +37,8 @@ impl Unswept {
         deadline_ms >= self.from_ms || self.listed.binary_search(&(deadline_ms, id)).is_ok()
     }
 
-    /// Marks a chunk as unswept. A full list evicts its latest chunk, so that a few repairs of old chunks do not lower
-    /// `from_ms` to their old deadlines.
+    /// Marks a chunk for the next garbage sweep. A full list evicts its latest chunk, so that a few repairs of old
+    /// chunks do not lower `from_ms` to their old deadlines.
     pub(super) fn insert(&mut self, deadline_ms: u64, id: ChunkId) {
         if self.contains(deadline_ms, id) {
             return;
@@ -52,7 +52,7 @@ impl Unswept {
         }
     }
 
-    /// Whether the list of unswept chunks can take another one, and still has room for pieces that repairs write late.
+    /// Whether the list of chunks for the next garbage sweep is under half full. The rest is reserved for repairs.
     pub(super) const fn has_room(&self) -> bool {
         self.listed.len() < LISTED_MAX / 2
     }
@@ -111,7 +111,7 @@ impl GcStep<'_> {
         }
     }
 
-    /// Raises the sweep's watermark for a finished partition. The watermark stays below the deadlines of new chunks.
+    /// Stores the commit deadline below which a partition's chunks need no garbage sweep. It is never in the future.
     pub(super) fn advance_mark(&mut self, partition: Partition) {
         let mark_ms = self.unswept(partition).earliest_ms().min(self.now().wall_ms);
         self.store_number(&mark_key(partition), mark_ms);

@@ -458,7 +458,7 @@ fn a_late_datagram_of_an_earlier_run_takes_no_wiped_member_down() {
     assert!((0..3).all(|observer| observer == 1 || !cluster.state(observer, 1).is_down()));
 }
 
-/// The clock of that run may have been wrong.
+/// A member's clock may have been wrong before its restart.
 #[test]
 fn datagrams_of_an_earlier_run_say_nothing_about_the_clock() {
     let mut cluster = Cluster::new(3);
@@ -550,7 +550,7 @@ fn an_idle_cluster_says_little_and_writes_nothing() {
     assert!(cluster.wakes - wakes <= 2 * 5 * 101, "{}", cluster.wakes - wakes);
     assert!(bytes / datagrams <= 250, "{}", bytes / datagrams);
     assert!(cluster.disks.iter().all(|disk| disk.writes == 0));
-    // With a member down, each node also sends an announcement now and then.
+    // With a member down, each node also tries to contact it now and then.
     cluster.nodes[0] = None;
     cluster.run(100);
     let sent = cluster.sent.len();

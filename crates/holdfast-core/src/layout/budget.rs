@@ -100,7 +100,7 @@ impl Layout {
         let until_half = self.losses_until_half(&lost, facts).filter(|_| !is_exceeded);
         let ends_in_half = |count: &usize| *count == writable_disks + 1 && *count <= durable_disks;
 
-        // A joint layout promises no whole host or zone, because it may settle at any moment and end `Cover::Host`.
+        // During a layout change the budget allows no loss of a whole host or zone: `Cover::Host` may end any moment.
         let survives_any = |group: GroupOf| {
             unsound.is_empty()
                 && !self.is_joint()
@@ -159,7 +159,7 @@ impl Layout {
         let remembered = self.moving.filter(|_| !Planted::EarlierRemovalForgotten.is(planted));
         let removed = remembered.map_or(0, |moving| usize::from(moving.removed));
         let of_copies = self.spare_copies(quorums).saturating_sub(removed);
-        // Takes the larger of removed members and empty slots, not their sum: a removed member left each empty slot.
+        // Each empty slot was left by a removed member, so count the larger of the two numbers and not their sum.
         let of_code = |code| {
             (self.spare_copies(quorums).min(Code::m(code).into()))
                 .saturating_sub(removed.max(self.empty_slots_count(code)))
@@ -203,7 +203,7 @@ impl Layout {
     /// The N and the effective W of all buckets but the registry, whose majority is at least as large. A W above the
     /// majority adds nothing, because a new home copies from enough old ones to meet every majority (rule L5).
     fn write_quorums(&self, quorums: &QuorumsInUse) -> BTreeSet<(u8, usize)> {
-        // The default quorums always count, because the cluster creates its hidden buckets on demand.
+        // The default N and W always count for the budget, because internal buckets are created with them on demand.
         let new = self.default_settings();
         let of_buckets = quorums.iter().copied().filter(|(n, _)| *n != N_ALL);
         let effective = |(n, w): (u8, u8)| {
@@ -238,7 +238,7 @@ impl Layout {
     fn home_sets(&self, facts: &CodeFacts) -> Vec<HomeSet<'_>> {
         let mut quorums = BTreeSet::from([(N_ALL, 0_usize, false), (N_ALL, 0, self.is_joint())]);
         for row in facts.buckets.iter().copied().chain([DEFAULT_ROW]) {
-            // Until a bucket's row has its new N, requests still ask for its R or W, if above the majority (rule B2).
+            // While N changes, requests still carry the bucket's old R and W, which may exceed a majority (rule B2).
             let of_row = self.overruled_quorum(&row, row.r.max(row.w)).unwrap_or(0);
             for (settings, is_new) in self.effective_settings(row).into_iter().zip([false, self.is_joint()]) {
                 quorums.insert((settings.n, of_row.max(settings.r.max(settings.w).into()), is_new));

@@ -26,8 +26,8 @@ pub struct LayoutChange {
     pub edits: Vec<LayoutEdit>,
     /// Accepts the loss of the writes that only the removed members hold.
     pub gives_up: bool,
-    /// Forces a layout of a new era without a vote, and implies `gives_up`. The number is random, so that two forced
-    /// layouts differ. Without edits, half of a machine takes over, and `gives_up` is not implied (rule T6).
+    /// Forces the layout without a vote, and implies `gives_up`. The number is random, so that two forced layouts
+    /// differ. Without edits, it is a take-over by half of a machine, and `gives_up` is not implied (rule T6).
     pub force: Option<u16>,
 }
 
@@ -157,7 +157,7 @@ impl Layout {
         let former = (self.chunk_holders()).filter(|node| self.is_moving_chunks() && may_list(node));
         let is_recalled = |node: &NodeId| next.is_serving(*node) && !old.lists[0].contains(node);
         old.recalled = former.filter(is_recalled).collect();
-        // Only new removals count refilling and damaged members, or a refill after a removal would block other edits.
+        // Refilling and damaged members count as lost only if this change removes one, or they would block all edits.
         let removes = change.edits.iter().any(|edit| matches!(edit, LayoutEdit::Remove(_)));
         let gone = next.with_role(MemberRole::Gone);
         let lost = if removes {
@@ -183,7 +183,7 @@ impl Layout {
         }
         next.old = (next.lists != old.lists || !old.changing_copies.is_empty()).then_some(old);
         next.forget_gone(self);
-        // A joining member that leaves with strays counts as removed: it was a stand-in for the old homes (rule T1).
+        // A member that leaves before it has fully joined lowers the budget if it holds strays as a stand-in (rule T1).
         let was_joining = |node: NodeId| self.is_serving(node) && self.recalled().all(|counted| counted != node);
         let has_left = |node: &&NodeId| was_joining(**node) && next.role(**node).is_none();
         next.count_as_removed(facts.stray_holders.iter().filter(has_left).count());

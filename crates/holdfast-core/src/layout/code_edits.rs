@@ -43,7 +43,7 @@ fn check_fit(bucket: Scope, code: Code, quorums: (u8, u8), is_locked: bool) -> R
 }
 
 impl Codes {
-    /// Turns the codes that a bucket inherits from the default into its own. `takes_default` is for its present N.
+    /// Stores a bucket's inherited default erasure code as its own choice. `takes_default` says whether its N inherits.
     fn pin(&mut self, bucket: BucketId, takes_default: bool) {
         let scope = Some(bucket);
         let pinned = |own: CodeChoice, default: CodeChoice| CodeChoice::from(own.resolve(takes_default, default));
@@ -130,7 +130,7 @@ impl Layout {
         codes.release_codes_of(&facts.deleted);
     }
 
-    /// Checks and completes the erasure codes of a new layout, once its edits are applied and its lists are computed.
+    /// Validates a new layout's erasure codes, and pins those of buckets whose N changes. Runs after all edits.
     pub(super) fn finish_codes(&mut self, before: &Self, facts: &CodeFacts) -> Result<(), LayoutRefusal> {
         let Some(codes) = &self.codes else { return Ok(()) };
         for scope in codes.recodings.keys() {

@@ -18,11 +18,11 @@ use crate::types::bucket::Copies;
 use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, NodeId, Partition};
 
-/// The intended duration of a conversion step, in microseconds. Comparisons pause in its partitions meanwhile.
+/// How long converting one range of partitions to another code should take, in microseconds. Comparisons pause there.
 const STEP_US: u64 = 3_600_000_000;
-/// The fewest steps of a conversion. This bounds the extra space, as a step's old and new pieces may exist together.
+/// A change of erasure code covers at least this many ranges of partitions in turn, to bound the extra disk space.
 const STEPS_MIN: usize = 4;
-/// The speed that is assumed for sizing a conversion step if there is no throttle.
+/// The speed that is assumed without a throttle, to choose how many partitions change their erasure code at once.
 const UNTHROTTLED_BYTES_PER_US: u64 = 250;
 
 /// The progress of a conversion between erasure codes.
@@ -50,7 +50,7 @@ pub struct CodeChange {
     pub is_cancelled: bool,
 }
 
-/// Why a conversion begins no further step.
+/// Why a conversion to another erasure code does not proceed to further partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConversionPause {
     /// The members or a bucket's N are changing, or chunks are still moving after such a change.
@@ -150,7 +150,7 @@ impl Layout {
         self.codes.as_ref()?.step.as_ref()
     }
 
-    /// Whether a step of a conversion is running.
+    /// Whether a range of partitions is being converted to another erasure code.
     #[must_use]
     pub fn has_conversion_step(&self) -> bool {
         self.step().is_some()
@@ -220,12 +220,12 @@ impl Layout {
         targets.find(|code| self.check_width(*code).is_err())
     }
 
-    /// Whether a conversion step will end or begin once all members have handed over.
+    /// Whether a conversion between erasure codes advances once all members have moved their data.
     pub(crate) fn awaits_conversion_step(&self) -> bool {
         self.has_conversion_step() || (self.is_converting() && self.conversion_pause().is_none())
     }
 
-    /// How many partitions a conversion step should cover, if `node` stores `stored_bytes`.
+    /// How many partitions should change their erasure code at once, if `node` stores `stored_bytes`.
     #[must_use]
     pub fn step_partitions_count(&self, node: NodeId, stored_bytes: u64) -> usize {
         let all_us = match self.settings.move_bytes_per_s {
@@ -251,8 +251,8 @@ impl Layout {
         codes.convert_step(&self.lists);
     }
 
-    /// Applies new target codes to the running conversion step at once. Otherwise a step that cannot finish, for
-    /// example because the disks are full, could not be cancelled.
+    /// Applies new target codes at once to the partitions that are being converted. Otherwise a conversion that is
+    /// stuck, for example because the disks are full, could not be cancelled.
     pub(super) fn retarget_step(&mut self) {
         let may_convert = !self.is_joint() && self.too_wide_target().is_none();
         if let Some(codes) = self.codes.as_mut().filter(|_| may_convert) {
@@ -271,14 +271,14 @@ impl Layout {
         Ok(())
     }
 
-    /// The next layout once all members have handed over, with a conversion step of `partitions_count` partitions.
-    /// `None` if this layout is joint, or if nothing would change.
+    /// The next layout once all members have moved their data. It converts the next `partitions_count` partitions to
+    /// their target codes. `None` during a change of homes, or if nothing would change.
     #[must_use]
     pub fn after_step(&self, partitions_count: usize) -> Option<Self> {
         (!self.is_joint()).then(|| self.after_reports(|_| true, partitions_count))?
     }
 
-    /// This layout once it has settled, its chunks have moved and its conversion has come as far as it can.
+    /// The layout that results once the running change of homes and all possible code conversions have finished.
     #[must_use]
     pub fn converted(&self) -> Self {
         let mut layout = if self.is_joint() { self.settled() } else { self.clone() };
@@ -288,7 +288,7 @@ impl Layout {
         layout
     }
 
-    /// [`Layout::after_handover`], with the next step of a conversion if all members have handed over.
+    /// [`Layout::after_handover`], which also advances a code conversion if all members have moved their data.
     pub(crate) fn after_reports(
         &self,
         has_handed_over: impl Fn(NodeId) -> bool,

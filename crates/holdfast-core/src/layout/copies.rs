@@ -76,7 +76,7 @@ impl Layout {
         }
     }
 
-    /// Normalises `copies`, keeping homes and codes: all buckets with one N and no entry in the layout become equal.
+    /// Maps all buckets with the same N and no entry in the layout to one value, since they share homes and codes.
     pub(crate) fn common_copies(&self, copies: Copies) -> Copies {
         let has_code = self.codes.as_ref().is_some_and(|codes| {
             codes.targets.contains_key(&copies.bucket) || codes.recodings.contains_key(&copies.bucket)
@@ -195,8 +195,8 @@ impl Layout {
         self.settled_settings(DEFAULT_ROW)
     }
 
-    /// What a request's R or W demands beyond a majority, if the layout overrules the N that it was meant for. Two of
-    /// three must not become two of five, and three of five need not become three of three.
+    /// The minimum quorum, besides a majority, of a request whose R or W was meant for another N than the layout's. Two
+    /// of three must not become two of five, and three of five need not become three of three.
     ///
     /// A raised default overrules N=3 permanently, so there a quorum of one stays one, and all three become all five.
     /// Quorums that overlapped under N=3 still do, also those of single requests. A bucket with W=3 gets majorities
@@ -259,7 +259,7 @@ impl Layout {
         if bucket == DEFAULT_BUCKET && to == old {
             changing.retain(|_, [old, new]| old != new);
         } else if bucket == DEFAULT_BUCKET {
-            // Enables the strays' worklist, which runs only in a layout with codes: writes will leave strays (rule T3).
+            // Writes under a raised N leave strays, which are cleaned up only in a layout with `codes` (rule T3).
             self.codes.get_or_insert_default();
             for row in facts.buckets.iter().filter(|row| self.follows_default(row.copies())) {
                 let has_own_quorums = old == row.n && (row.r, row.w) != (DEFAULT_ROW.r, DEFAULT_ROW.w);

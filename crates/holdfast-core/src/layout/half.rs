@@ -103,7 +103,7 @@ impl Layout {
     /// that returns to the old homes.
     pub(crate) fn taken_over(&self, half: &Half, random: u16, cancelled: Option<Self>) -> Self {
         let mut next = cancelled.unwrap_or_else(|| self.successor());
-        // One bit of the era tells a machine's two halves apart, so that they never draw the same era.
+        // One bit of the forced layout's random number names the half, so the two halves never draw the same.
         let has_lost_first = next.serving().next().is_some_and(|first| half.lost.contains(&first.id));
         next.begin_era(random << 1 | u16::from(has_lost_first));
         next.list_era_of(self);

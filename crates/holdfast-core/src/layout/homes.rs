@@ -102,7 +102,7 @@ impl Layout {
             || self.changing_copies().any(|(_, [old, new])| new > old) && self.with_role(MemberRole::Gone).is_empty()
     }
 
-    /// A new tally for the answers of a partition's homes. `needed` maps the size of a set of homes to its quorum.
+    /// A quorum counter for the answers of a partition's homes. `needed` maps a number of homes to its quorum.
     pub fn tally(&self, partition: Partition, n: impl Into<Copies>, needed: impl Fn(usize) -> usize) -> Tally {
         let n: Copies = n.into();
         let new = self.new_homes(partition, n);
@@ -114,7 +114,7 @@ impl Layout {
         Tally::joint(self.homes(partition, n), [(&old, old_needed), (new, needed(new.len()))])
     }
 
-    /// Recounts a tally's answers against this layout, for assertions. Distinct nodes must have answered for enough of
+    /// Recounts a request's quorum against this layout, for assertions. Distinct nodes must have answered for enough of
     /// the old homes and of the new ones (rules Q1, L3, L4).
     pub(crate) fn has_quorum(
         &self,
@@ -136,7 +136,7 @@ impl Layout {
         })
     }
 
-    /// [`Self::has_quorum`] for the R or W that the tally itself needs.
+    /// [`Self::has_quorum`] with the R or W that the quorum counter `tally` was made for.
     pub(crate) fn confirms_quorum(&self, tally: &Tally, partition: Partition, n: Copies) -> bool {
         self.has_quorum(tally, partition, n, |_| tally.needed_of_each_set())
     }

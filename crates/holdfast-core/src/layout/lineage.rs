@@ -17,7 +17,7 @@ const RANDOM_BITS: u32 = 16;
 /// The history of forced layouts and take-overs that later layouts inherit. It needs format level 7.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(super) struct Lineage {
-    /// The eras from which the layout descends, oldest first.
+    /// The earlier eras of this layout's history, oldest first. Each layout forced without a vote begins an era.
     earlier_eras: Vec<u32>,
     /// The lost disks that a take-over has excluded from voting, by ascending id.
     pub(super) taken_over_from: Vec<NodeId>,
@@ -31,7 +31,7 @@ pub fn have_forked(one: &[u32], other: &[u32]) -> bool {
 }
 
 impl Layout {
-    /// The layout's recorded earlier eras and its present one, oldest first.
+    /// The eras of this layout's history, up to the present one. Each layout forced without a vote begins an era.
     #[must_use]
     pub fn eras(&self) -> Vec<u32> {
         [&self.lineage.earlier_eras[..], &[self.era()]].concat()
@@ -59,7 +59,7 @@ impl Layout {
         self.stamp.era = ((self.stamp.era >> RANDOM_BITS) + 1) << RANDOM_BITS | u32::from(random);
     }
 
-    /// Records the eras of `before`, from which this layout was forced, as this layout's history.
+    /// Records that this layout was forced from `before`, so that forked histories can be detected.
     pub(crate) fn list_era_of(&mut self, before: &Self) {
         self.lineage.earlier_eras = before.eras();
     }

@@ -77,7 +77,7 @@ pub enum MemberRole {
 /// The version of a layout, which orders the layouts of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct LayoutStamp {
-    /// Rises when an operator forces a layout without a vote.
+    /// The major part of a layout's version, which rises when an operator forces a layout without a vote.
     pub era: u32,
     /// Rises by one with every layout.
     pub epoch: u64,
@@ -255,7 +255,7 @@ impl Layout {
         self.stamp
     }
 
-    /// The layout's era, which rises when an operator forces a layout without a vote.
+    /// The major part of the layout's version, which rises when an operator forces a layout without a vote.
     #[must_use]
     pub const fn era(&self) -> u32 {
         self.stamp.era

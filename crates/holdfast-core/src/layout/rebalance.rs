@@ -22,13 +22,13 @@ use crate::layout::optimise::preference_lists;
 use crate::types::ids::NodeId;
 use crate::types::random::SeededRandom;
 
-/// The n of most buckets, which is balanced first.
+/// The N of most buckets. Rebalancing evens out the homes for this N first.
 const USUAL_N: usize = 3;
 
 /// The cost that rebalancing assigns to copying a partition to a new home.
 const COPY: u32 = 2;
 
-/// The cost of a partition's second new home. It is higher, as the staying homes no longer form both quorums (rule L3).
+/// Rebalancing's cost of a second new home for a partition: the staying homes then form no joint quorum (rule L3).
 const FURTHER_COPY: u32 = 3;
 
 /// Computes the new preference list of each partition: all `members`, best first.
@@ -81,7 +81,7 @@ struct Swap {
     partition: usize,
     home_rank: usize,
     other_rank: usize,
-    /// The index of the chain's previous swap, which made this swap's home a home of another partition.
+    /// The index of the preceding swap in this chain of moves, which gave the member one partition too many.
     previous: Option<usize>,
 }
 
@@ -95,13 +95,13 @@ struct Plan<'a> {
 /// The state of balancing the first n ranks of all preference lists, for one n.
 struct Stage {
     n: usize,
-    /// The ranks that may change without undoing the balance that was reached for another n.
+    /// The positions in the preference lists that may change without undoing the balance reached for another N.
     open: Range<usize>,
     /// For each member, of how many partitions beyond its quota it is a home (negative: too few).
     excess: Vec<i32>,
     /// For each member, the partitions of which it is a home at a rank that may still change, with that rank.
     held: Vec<Vec<(usize, usize)>>,
-    /// For each member, the largest cost budget within which no chain of swaps was found from it.
+    /// For each member, the highest cost limit under which rebalancing failed to move a partition away from it.
     tried: Vec<Option<u32>>,
 }
 
@@ -152,7 +152,7 @@ impl<'a> Plan<'a> {
                 keys[entry.member()] = u64::from(is_idle) << 63 | u64::from(entry.old_rank);
             }
             list[open.clone()].sort_by_key(|entry| keys[entry.member()]);
-            // The sort key gains the member's position within its host, and above that its position within its zone.
+            // To interleave zones and hosts, sort by a member's position within its zone, and then within its host.
             for (by_zone, shift) in [(false, 32), (true, 47)] {
                 used.fill(0);
                 for entry in &list[..open.end] {
@@ -170,7 +170,7 @@ impl<'a> Plan<'a> {
     fn balance(&mut self, n: usize, open: Range<usize>, founded: &[Vec<u16>]) {
         self.spread(open.clone());
         let excess = self.excess(n, founded);
-        // Tolerates a small excess as not worth a move: a new cluster's lists are rounded too, more so for large n.
+        // A small imbalance is not worth moving data: a new cluster's shares are rounded too, more so for large n.
         let mean = (n * self.lists.len() / open.end) as i32;
         let slack = if n > USUAL_N { 1 + mean / 50 } else { 1 };
         if excess.iter().all(|excess| excess.abs() <= slack) {
@@ -196,7 +196,7 @@ impl<'a> Plan<'a> {
         };
         for budget in [0, COPY, FURTHER_COPY, 2 * FURTHER_COPY, 8 * FURTHER_COPY] {
             stage.tried.fill(None);
-            // Members give up partitions in turn, so that they share any excess that cannot be passed on.
+            // Overloaded members give up partitions in turn, so that any remaining overload is shared among them.
             let mut givers: Vec<usize> = (0..self.members.len()).collect();
             while !givers.is_empty() {
                 givers.retain(|giver| stage.excess[*giver] > 0 && self.pass_one(&mut stage, *giver, budget));
@@ -214,7 +214,7 @@ impl<'a> Plan<'a> {
                 quotas[usize::from(*member)] += 1;
             }
         }
-        // Among equal members, the quotas that were rounded up go to the members that already hold the most partitions.
+        // Among equal members, give the rounded-up shares of partitions to those that already hold the most.
         let mut kept = vec![0; count];
         for entry in self.lists.iter().flatten() {
             kept[entry.member()] += i32::from((entry.old_rank as usize) < n);
@@ -244,7 +244,7 @@ impl<'a> Plan<'a> {
             let held = &stage.held[member];
             let (last, first) = held.split_at(self.random.below(held.len() as u32 + 1) as usize);
             for &(partition, home_rank) in first.iter().chain(last) {
-                // A chain uses each list once: two swaps could break its spread over zones and hosts, where one cannot.
+                // Change each preference list only once: two swaps could break its spread over zones and hosts.
                 if chain(&swaps, previous).any(|swap| swap.partition == partition) {
                     continue;
                 }
@@ -309,7 +309,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// The swaps of a chain, from the last to the first.
+/// The swaps in preference lists that form one chain of partition moves, from the last to the first.
 fn chain(swaps: &[Swap], last: Option<usize>) -> impl Iterator<Item = Swap> {
     let link = |index: Option<usize>| index.map(|index| swaps[index]);
     core::iter::successors(link(last), move |swap| link(swap.previous))

@@ -112,7 +112,7 @@ impl Layout {
             return 0;
         }
         lost.extend(facts.refilling.union(&facts.damaged).filter(|node| may_hold(node)));
-        // Takes the larger of removed members and empty slots, not their sum: a removed member left each empty slot.
+        // Each empty slot was left by a removed member, so count the larger of the two numbers and not their sum.
         let removed = self.moving.map_or(0, |moving| usize::from(moving.removed));
         lost.len() + removed.max(self.empty_slots_count(code))
     }

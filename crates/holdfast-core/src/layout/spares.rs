@@ -1,4 +1,4 @@
-//! Chooses the spares that take the places of other members (rules L2, T4).
+//! Chooses which spare replaces which member (rules L2, T4).
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;

@@ -69,7 +69,7 @@ pub enum AutopilotObstacle {
     OnlyCopies,
     /// An operator's removal would be refused as well, or gossip has not reported some member's disk usage yet.
     Refused,
-    /// The layout that would end a take-over is refused (rule T6). `Notice::TakeOverRefused` has the reason.
+    /// The empty disks cannot replace the lost half of a machine (rule T6). `Notice::TakeOverRefused` has the reason.
     TakeOverRefused,
 }
 
@@ -87,8 +87,9 @@ pub(super) struct Outage {
 }
 
 impl LayoutStep<'_> {
-    /// The present outage, if it has lasted for `replace_after_ms`. All its members share one timer, which a restart of
-    /// this node resets. With a timer for each, the last to reconnect after a long partition would be removed at once.
+    /// The down members, once the same set has been down for `replace_after_ms`. They share one timer, which a restart
+    /// of this node resets. With a timer for each, the last to reconnect after a long partition would be removed at
+    /// once.
     pub(super) fn overdue_members(&mut self) -> Option<Outage> {
         let (outage, now_us) = (self.outage(), self.now().mono_us);
         let known = self
@@ -102,7 +103,7 @@ impl LayoutStep<'_> {
         if known.is_none() || wait_ms == 0 {
             self.work.stats.autopilot_blocked = None;
         }
-        // No layout can be proposed during a survey or a vote, so the outage stays due until those have ended.
+        // No layout can be proposed during a poll or vote on one, so the dead members' timer is kept until then.
         if !is_due || self.work.steering > 0 || self.waits_while_joint() {
             self.work.outage = outage.map(|outage| (outage, since_us));
             return None;

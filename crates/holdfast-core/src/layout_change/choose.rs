@@ -143,7 +143,7 @@ impl ChooseOp {
         Progress::Until(self.wake_us)
     }
 
-    /// Sends the chosen layout to all members. Those that miss it learn of it from the layout stamp of a later message.
+    /// Sends the chosen layout to all members. Those that miss it notice from the layout version in a later message.
     fn publish(&mut self, step: &mut LayoutStep<'_>, layout: &Arc<Layout>) -> Progress {
         for member in step.layout().members() {
             ask_about_layout(
@@ -180,7 +180,7 @@ impl Operation<LayoutLayer> for ChooseOp {
         if self.own.era() == step.layout().era() {
             return self.prepare(step);
         }
-        // A forced layout, which has a new era, is published without a vote.
+        // A layout that an operator has forced is published without a vote.
         self.is_own_proposed = true;
         self.publish(step, &self.own.clone())
     }

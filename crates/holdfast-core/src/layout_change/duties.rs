@@ -29,9 +29,9 @@ pub(super) struct DutyProgress {
     plan_us: u64,
     pause_ms: u64,
     has_proposed: bool,
-    /// Whether the vote on the last layout that was proposed for this duty is under way.
+    /// Whether the members are voting on the layout change that the machine's launcher has requested.
     is_voting: bool,
-    /// Why the last vote on this duty's layout failed. Cleared once it is reported.
+    /// Why the last vote on the launcher's requested layout change failed. Cleared once it is reported.
     failed_vote: Option<LayoutRefusal>,
     reported: Option<DutyObstacle>,
 }
@@ -50,7 +50,7 @@ impl LayoutStep<'_> {
         self.check_layout_soon();
     }
 
-    /// Records the outcome of a layout vote that no operator has requested, for the duties that wait for it.
+    /// Records the outcome of an automatic layout vote, for the launcher's requested changes that wait for it.
     pub(super) fn note_vote_ended(&mut self, refusal: Option<&LayoutRefusal>) {
         for progress in self.work.duties.values_mut().filter(|progress| progress.is_voting) {
             (progress.is_voting, progress.failed_vote) = (false, refusal.cloned());
@@ -97,7 +97,7 @@ impl LayoutStep<'_> {
         let (lost, cover) = self.judge_losses(&away);
         match succession(layout, &views, (&lost, cover), self.me(), predecessor) {
             DutyStep::Propose(_) if self.waits_while_joint() => DutyStep::Wait(DutyObstacle::ChangeUnderWay),
-            // Damage matters only for a removal, and adding this disk after its predecessor has left removes nothing.
+            // Damage on other members blocks only a removal, so it does not matter once the replaced disk has left.
             DutyStep::Propose(change) if layout.member(predecessor).is_some() => match self.cover_of_removal(&away) {
                 Err(Some(damaged)) => DutyStep::Wait(DutyObstacle::OtherMemberDamaged(damaged)),
                 _ => DutyStep::Propose(change),
@@ -146,7 +146,7 @@ fn succession(
         (None, Some(other)) => Err(DutyObstacle::OtherMemberAway(other)),
         _ if layout.role(predecessor) == Some(MemberRole::Gone) => Err(DutyObstacle::ChangeUnderWay),
         (_, Some(other)) if cover.is_none() => Err(DutyObstacle::OtherMemberAway(other)),
-        // Waits here, because a layout that has given up writes would accept any further removal unchecked.
+        // The replacement waits, as a layout change that accepts data loss would allow a further removal unchecked.
         _ if cover.is_none() && layout.gives_up() => Err(DutyObstacle::ChangeUnderWay),
         (Some(old), _) => match obstacle_to_replacing(layout, members, old, own) {
             Some(obstacle) => Err(obstacle),

@@ -28,15 +28,15 @@ use crate::wire::round_message::{AcceptorCursor, AcceptorPage, RoundReply, Round
 const ATTEMPTS_MAX: u32 = 10;
 
 enum FillStage {
-    /// After this node has lost its disk: asking whether the source is voting on a next layout (rule S2).
+    /// After this node has lost its disk: asking the member that it copies from if a layout vote is running (rule S2).
     Vote,
-    /// Fetching the digests of rows: the index into `COMPARED_SPACES`, and the key at which the next page begins.
+    /// Fetching row digests from an old home: the index into `COMPARED_SPACES`, and the next page's first key.
     Digests(usize, Vec<u8>),
     /// Fetching the rows of a page whose digests differ from this node's.
     Rows(usize, RangeRows),
     AcceptorStates(AcceptorCursor),
-    /// Fetching what acceptor states have committed after their rows were copied, and the versions that their receipts
-    /// name, by row key. No context shows whether our copies of those versions are stale, so all are fetched.
+    /// Fetching, by row key, the records that Paxos rounds have committed since the rows were copied, and the versions
+    /// that those rounds changed. No context shows whether our copies of those versions are stale, so all are fetched.
     Commits(Box<AcceptorPage>, Vec<Vec<u8>>),
     Done,
 }
@@ -81,7 +81,7 @@ impl FillOp {
         step.begun.push(Box::new(op));
     }
 
-    /// Handles a reply of the source. Returns the next stage and the bytes moved, or `None` to retry the request later.
+    /// Handles a reply of the old home being copied. Returns the next state and the bytes moved, or `None` to retry.
     fn take(&self, step: &mut LayoutStep<'_>, reply: LayoutReply) -> Option<(FillStage, u64)> {
         match (&self.stage, reply) {
             (FillStage::Vote, LayoutReply::Report(report)) => {
@@ -143,8 +143,9 @@ impl FillOp {
         }
     }
 
-    /// Handles a page of the source's acceptor states, and returns the next stage. `None` if the source must first
-    /// repair a damaged state: on a majority of the new homes, the damage would block its key's rounds for ever.
+    /// Handles a page of an old home's registers, and returns the next state of the copy. `None` if that home must
+    /// first repair a damaged register: on a majority of the new homes, the damage would block its key's rounds for
+    /// ever.
     fn take_acceptor_page(&self, step: &mut LayoutStep<'_>, mut page: AcceptorPage) -> Option<FillStage> {
         page.states.retain(|(place, _)| {
             is_filled_by(
@@ -192,7 +193,7 @@ fn copies_all_remaining_homes(step: &LayoutStep<'_>, place: &Place) -> bool {
     })
 }
 
-/// The rows whose commits this node has missed, and without which the page's acceptor states would look damaged.
+/// The rows to fetch before a page of copied registers is stored, as this node has missed their Paxos commits.
 fn missed_commits(step: &LayoutStep<'_>, page: &AcceptorPage) -> RangeRows {
     let missed = page.states.iter().filter(|(place, copy)| {
         copy.as_ref()
@@ -218,7 +219,7 @@ fn merge_acceptor_page(step: &mut LayoutStep<'_>, mut page: AcceptorPage) -> Fil
     next.map_or(FillStage::Done, FillStage::AcceptorStates)
 }
 
-/// The next stage of filling a new home, given the rows of a page that are still to be fetched.
+/// What a new home copies next from an old home, given the rows of a page that are still to be fetched.
 fn stage_for(at: usize, page: RangeRows) -> FillStage {
     if !page.rows.is_empty() {
         FillStage::Rows(at, page)

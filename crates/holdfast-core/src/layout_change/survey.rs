@@ -39,7 +39,7 @@ impl SurveyOp {
         step.begun.push(Box::new(op));
     }
 
-    /// Stops waiting for a member that has answered or is down. Concludes the survey if that was the last member.
+    /// Stops waiting for a member's progress report. After the last one, proposes the next layout if it is ready.
     fn stop_awaiting(&mut self, step: &mut LayoutStep<'_>, node: NodeId) -> Progress {
         self.awaited.remove(&node);
         if self.awaited.is_empty() {
@@ -77,7 +77,7 @@ impl SurveyOp {
                 .get(&node)
                 .is_some_and(|report| report.is_filled && report.copies.contains(&n))
         };
-        // A report need not name a changing N to count as filled: every member knows those buckets from the layout.
+        // For buckets whose N is changing, any report of complete copying counts: the layout names them to all.
         let has_filled = |node| self.reports.get(&node).is_some_and(|report| report.is_filled);
         let is_ready = (!layout.sends_chunks_first() || layout.voters().all(has_handed_over))
             && heard >= majority(layout.voters().count())

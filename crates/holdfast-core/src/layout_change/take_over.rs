@@ -29,8 +29,8 @@ pub(super) fn plan_forced(
         let can_read_eras = |member: &Member| {
             next.role(member.id) == Some(MemberRole::Gone) || membership.is_known_to_have(member.id, LEVEL_OF_0_4)
         };
-        // Only single machines begin to list eras, because only a launcher compares them. Other clusters keep a format
-        // that their removed members can read.
+        // Only single machines begin to record their forced layouts, because only a launcher checks for forks. Other
+        // clusters keep a format that their removed members can read.
         if layout.lists_eras() || layout.is_single_machine() && next.members().iter().all(can_read_eras) {
             next.list_era_of(layout);
         }
@@ -91,7 +91,7 @@ impl LayoutStep<'_> {
         }
         let change = LayoutChange {
             edits,
-            // Without giving up, the old homes would have no quorum. `plan_forced` checked the loss against the budget.
+            // The lost disks must be given up, or the old homes have no quorum. `plan_forced` checked the budget.
             gives_up: true,
             ..LayoutChange::default()
         };
@@ -118,7 +118,7 @@ impl LayoutStep<'_> {
             .collect()
     }
 
-    /// The obstacle if `new` is too small to replace `old`, which is assumed to have held as much as this node's disk.
+    /// An error if the disk `new` is too small to replace `old`, assuming that `old` held as much as this node's disk.
     fn lack_of_room(&self, old: &Member, new: &Member) -> Option<AutopilotObstacle> {
         // A disk up to 5 % smaller counts as equally large, because disks of one nominal size differ that much.
         let has_room = new.capacity_bytes >= old.capacity_bytes - old.capacity_bytes / 20

@@ -10,7 +10,7 @@ use crate::types::ids::NodeId;
 
 #[derive(Default)]
 pub(crate) struct HalfWatch {
-    /// The half on which all remaining disks agreed when this node last polled them.
+    /// The surviving half of the machine's disks, if all of them agreed to serve reads when last polled.
     pub(crate) agreed: Option<Half>,
     /// Since when the remaining disks have agreed that they are a half, in monotonic microseconds.
     pub(crate) agreed_since_us: u64,
@@ -22,7 +22,7 @@ pub(crate) struct HalfWatch {
 }
 
 impl HalfWatch {
-    /// Records that the surviving disks agree on `half`. Its guarantors are kept only while the agreement is unbroken.
+    /// Records that the surviving disks agree to serve reads. Keeps `guarantors` only if they agreed before as well.
     pub(crate) fn agree(&mut self, mut half: Half, now_us: u64) {
         match self.agreed.take().filter(|earlier| earlier.lost == half.lost) {
             Some(earlier) => half.guarantors = earlier.guarantors,
@@ -31,7 +31,7 @@ impl HalfWatch {
         self.agreed = Some(half);
     }
 
-    /// When to poll the half's disks next. Only a half that serves no reads yet needs a timer; gossip wakes the others.
+    /// When to ask the surviving half of the disks again whether they may serve reads. `None` once they agree.
     pub(crate) fn next_us(&self) -> Option<u64> {
         (self.is_half_up && self.agreed.is_none() && !self.is_surveying).then_some(self.check_us)
     }

@@ -105,7 +105,7 @@ impl Membership {
     }
 
     fn was_unresponsive(&self, node: NodeId, at_us: u64) -> bool {
-        // The first test is a shortcut: it avoids looking up the link's slack for members that owe no answer.
+        // The first check is only a shortcut that saves looking up the link's latency for responsive members.
         self.unresponsive.is_unresponsive(node, at_us)
             && (self.unresponsive).is_unresponsive(node, at_us.saturating_sub(self.links.slack_us(node)))
     }

@@ -1,4 +1,4 @@
-//! The decisions of a bucket that receives versions, from a backup or from another cluster (rules M1, M12, M14).
+//! Decides how a bucket stores the versions that a restore or a replication sends it (rules M1, M12, M14).
 //!
 //! A receiver reads the record of each offered version, and writes `PutValue::Imported` with the tick chosen here, in
 //! strict buckets too. It removes a version with an id by `PutValue::Removal { by_import: true }`, even if the bucket
@@ -21,30 +21,31 @@ use crate::wire::format::encoded::EncodedRecord;
 pub enum ReceiveStep {
     Write(Tick),
     Present,
-    /// The offer is outdated: the bucket has a state of the null version that was read at `read_ms` or later.
+    /// The replicated null version is outdated: the bucket has a state that the sender read at `read_ms` or later.
     Outdated {
         read_ms: u64,
     },
     /// The receiving bucket has other content under the offered version id (rule M5).
     OtherContent,
-    /// The bucket has the version, but ranks it too low. Write it again under this tick, with its stored body and
-    /// headers. Nothing proves that an offered body fits the ETag, so using that could replace locked bytes (rule V8).
+    /// The bucket has the received version, but too early in the key's history. Rewrite it under this tick, with its
+    /// stored body and headers. A received body may not fit the ETag, and so could replace locked bytes (rule V8).
     Move(Tick),
-    /// The version has been removed from the receiving bucket, and a removal beats every write until it is collected.
+    /// The receiving bucket has deleted this version, and its tombstone beats every write until it is collected.
     Removed,
 }
 
 /// Where received versions rank, compared with those that clients have written to the bucket.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub enum ChainRanking {
-    /// Received versions rank below the import boundary, because no client has written to the bucket (rule M1).
+    /// Replicated or restored versions get ticks below the import boundary, as no client has written here (rule M1).
     #[default]
     BelowClients,
-    /// Clients wrote to this replica until its demotion at `since_ms`, and later versions rank above theirs. An earlier
-    /// version ranks as low as its predecessor allows, so that no version of a client has to move (rule M14).
+    /// This bucket took clients' writes until it became a replica at `since_ms`, and later versions rank above those.
+    /// An earlier version ranks as low as its predecessor allows, so that no version of a client has to move (rule
+    /// M14).
     Demoted { since_ms: u64 },
-    /// A failback copies versions back to this former origin. All ticks lie above the bucket's demotion at `since_ms`,
-    /// so that the failback recognises its own writes.
+    /// A failback copies versions back to this former replication source, which became a replica at `since_ms`. All
+    /// ticks lie above that time, so that the failback recognises its own writes.
     Returning { since_ms: u64 },
 }
 
@@ -90,13 +91,13 @@ pub fn client_writes(record: &Record) -> Option<Context> {
     (record.version().is_null() && (has_client_write || context.has_lock_fence())).then_some(context)
 }
 
-/// Ranks the versions of one key, which a sender offers oldest first.
+/// Chooses the ticks that keep one key's replicated or restored versions in order. They arrive oldest first.
 #[derive(Clone, Copy, Debug)]
 pub struct VersionChain {
     ranking: ChainRanking,
     previous: Tick,
     read_tick: Option<Tick>,
-    /// The tick given to the null version's hidden siblings, while the sibling that S3 shows is still to be offered.
+    /// The tick given to the older siblings of a replicated null version, until its newest sibling arrives.
     hidden: Option<Tick>,
 }
 
@@ -123,7 +124,7 @@ impl VersionChain {
         let is_null = offered.version.is_null();
         let hidden = self.hidden.take().filter(|_| is_null);
         let held = record.shown().and_then(|_| HeldVersion::of(&EncodedRecord::of(record)));
-        // Compare dates only for the null version: another version's date changes with a second fan-out (rule V3).
+        // Compare Last-Modified only for the null version: a put's second fan-out can change it for others (rule V3).
         let is_same = held.as_ref().is_some_and(|own| {
             own.summary.is_same(offered) && !(is_null && (has_other_metadata || own.summary != *offered))
         });
@@ -165,7 +166,7 @@ impl VersionChain {
         if let (None, Some(outdated)) = (held, self.outdated(record)) {
             return outdated;
         }
-        // Pick a tick just below the read's, or the shown version from the same read would be refused as outdated.
+        // Older siblings get a tick just below the sender's read time, or the newest would be refused as outdated.
         let lowest = Tick(self.free_tick(offered, record).0 - 1).max(self.lowest_tick(record));
         let tick = held.or(self.hidden).unwrap_or_else(|| hidden_tick_from(lowest));
         (self.previous, self.hidden) = (tick, Some(tick));

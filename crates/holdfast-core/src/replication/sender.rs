@@ -77,7 +77,7 @@ impl QueuedWrite {
         let is_deletion = self.change == QueuedChange::Deletion;
         // A deletion leaves no record if its tombstone was collected, or a round removed an absent version (rule V8).
         let has_left_nothing = is_deletion && self.dot.is_some() && record.siblings().is_empty();
-        // Wait only for known holders. If any W silent members stopped the job, a zone's outage would stop all keys.
+        // Wait only if W silent members are known holders, or a zone's outage would stop all replication.
         let is_read = self.is_in(record) && !gap.has_known_holders;
         let is_settled = is_read || gap.is_empty() && (has_waited || has_left_nothing);
         match record.shown() {
@@ -93,10 +93,10 @@ impl QueuedWrite {
         let is_removed = !self.version.is_null() && record.is_tombstone();
         is_removed
             || self.dot.is_some_and(|dot| match self.change {
-                // An amendment has no dot to look for, but W homes committed it, so any record suffices (rule C3).
+                // A queued amendment has no dot to look for. W homes committed it, so any read sees it (rule C3).
                 QueuedChange::Amendment => record.newest().is_some(),
                 _ if self.version.is_null() => record.context().covers(dot),
-                // Require the put's final tick: an earlier fan-out has a lower one, and so another rank (rule V3).
+                // Require the put's final tick: a copy from its first fan-out may sort differently (rule V3).
                 QueuedChange::Put => record.newest().is_some() && record.tick_max() >= dot.tick,
                 QueuedChange::Deletion => false,
             })

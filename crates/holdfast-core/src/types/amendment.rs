@@ -21,7 +21,7 @@ pub struct Amendment {
     pub by: Amender,
 }
 
-/// Who amends a sibling. The discriminants are part of the format.
+/// Who changes a stored version's tags, ACL or lock. The discriminants are part of the format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Amender {
     Client = 0,

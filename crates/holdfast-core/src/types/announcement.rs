@@ -14,8 +14,8 @@ pub struct Announcement {
     /// A random id, drawn at every start. It distinguishes two starts with the same boot number.
     pub run: u64,
     pub boot: u64,
-    /// The tick bound that the disk had at this start, or at the first start since others last
-    /// confirmed the disk. Every tick of confirmed runs lies below it.
+    /// An upper bound on the ticks that the disk had issued before this start. If the members have not confirmed the
+    /// disk since an earlier start, it is the bound from that start.
     pub bound: Tick,
     pub former: FormerActor,
 }
@@ -25,9 +25,9 @@ pub struct Announcement {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FormerActor {
     pub actor: ActorId,
-    /// The boot number of the last start under the former actor.
+    /// The node's boot count at its last start with its previous actor id.
     pub boot: u64,
-    /// The disk's tick bound when it gave up the former actor.
+    /// An upper bound on the ticks that the disk had issued with its previous actor id.
     pub bound: Tick,
 }
 

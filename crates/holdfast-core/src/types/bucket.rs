@@ -60,8 +60,8 @@ impl Versioning {
 /// The fields of a bucket's row that concern versions, in addition to [`Versioning`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BucketVersions {
-    /// The version of the settings in which versioning or the default retention last changed, or an import fenced
-    /// off its earlier copies. Writes under older settings are refused (rules V4, M4).
+    /// The version of the bucket's settings in which versioning or the default retention last changed, or an import set
+    /// a fence. Writes that began under older settings are refused (rules V4, M4).
     pub changed_in: u64,
     pub default_retention: Option<DefaultRetention>,
     pub attributes: AttributeStore,
@@ -70,11 +70,11 @@ pub struct BucketVersions {
 /// Where a bucket stores tags and ACLs that were changed after an object was written. Times are Unix milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum AttributeStore {
-    /// In side records in a hidden bucket. Only a release up to 0.4.0 creates a bucket in this state, and the first
-    /// amendment ends it.
+    /// Changed tags and ACLs are in side records, in a hidden bucket. Only a release up to 0.4.0 creates a bucket in
+    /// this state, and the first amendment ends it.
     #[default]
     Beside,
-    /// New changes are amendments (rule V6), and a job converts the remaining side records to amendments.
+    /// New changes of tags and ACLs are amendments (rule V6), and a job converts the remaining side records.
     Moving { since_ms: u64 },
     /// All tags and ACLs are stored with their objects. Side records are no longer read, and the job deletes them.
     /// A new bucket begins in this state, with the time 0.
@@ -82,7 +82,7 @@ pub enum AttributeStore {
 }
 
 impl AttributeStore {
-    /// Ends the writing of side records, unless it has ended before.
+    /// Switches the bucket from side records to amendments, unless it has switched already.
     pub const fn begin_move(&mut self, now_ms: u64) {
         if matches!(self, Self::Beside) {
             *self = Self::Moving { since_ms: now_ms };
@@ -266,11 +266,11 @@ pub struct AccessKey {
     pub boundary: Option<Arc<str>>,
     /// The Unix second from which the access key is refused like a disabled one.
     pub expires_s: Option<u64>,
-    /// The key's stamps. `None` means that both are 0. Programs below format level 7 refuse `Some` (rule I7).
+    /// Which incarnation of its id and user the access key has; `None` for the first. `Some` needs level 7 (rule I7).
     pub identity: Option<KeyIdentity>,
 }
 
-/// Ties an access key to one incarnation of its id and of its user's name (rule I4). The first has the stamp 0.
+/// Distinguishes an access key, and its user, from deleted ones with the same id or name (rule I4). The first has 0.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyIdentity {
     pub stamp: u64,
@@ -286,7 +286,7 @@ impl AccessKey {
         self.state == KeyState::Enabled && self.expires_s.is_none_or(|expires_s| now_s < expires_s)
     }
 
-    /// Whether programs below format level 5 would give the key more rights, or misread its id in a ticket.
+    /// Whether programs below format level 5 would give the access key too many rights, or misparse its id.
     #[must_use]
     pub fn needs_versions_level(&self) -> bool {
         self.boundary.is_some()
@@ -295,13 +295,13 @@ impl AccessKey {
             || self.id.contains(NEWER_ID_CHARACTERS)
     }
 
-    /// The stamp that distinguishes this access key from earlier keys with the same id.
+    /// The number that distinguishes this access key from deleted keys with the same id.
     #[must_use]
     pub fn stamp(&self) -> u64 {
         self.identity.as_ref().map_or(0, |identity| identity.stamp)
     }
 
-    /// The stamp that the access key's user had when the key was created.
+    /// The number that distinguishes the access key's user from other users who had or will have the same name.
     #[must_use]
     pub fn user_stamp(&self) -> u64 {
         self.identity.as_ref().map_or(0, |identity| identity.user_stamp)

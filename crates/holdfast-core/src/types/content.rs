@@ -222,8 +222,8 @@ impl Content {
         true
     }
 
-    /// The sort key of revisions. The headers break ties, which occur only after an operator has given up on the lost
-    /// votes of a key.
+    /// The value by which two copies' amendments are ordered: the revision first. The headers break ties, which occur
+    /// only after an operator has given up on the lost Paxos votes of a key.
     fn amendments(&self) -> (u32, u8, [Option<&str>; 3]) {
         let value = |header: AmendedHeader| self.header(header.name()).filter(|_| self.is_amended(header));
         (

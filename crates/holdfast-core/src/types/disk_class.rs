@@ -23,7 +23,7 @@ pub enum DiskClass {
 }
 
 impl DiskClass {
-    /// A token of this disk class that is higher than `last`. The lowest bit of a token encodes its class.
+    /// An id for a disk request that is higher than `last`. Its lowest bit encodes this priority class.
     #[must_use]
     pub const fn token_after(self, last: u64) -> u64 {
         (last | 1) + 1 + self as u64

@@ -149,27 +149,27 @@ impl KeyRange {
 /// bucket and partition decide which nodes share the rows.
 #[derive(Default)]
 pub(crate) struct Segments {
-    /// The segments' fingerprints, by first key. A segment ends at the next one, or with the rows of its bucket.
+    /// The fingerprint of each key range (*segment*), by first key. It ends at the next one, or with its bucket.
     by_start: BTreeMap<Box<[u8]>, Fingerprint>,
     /// The key below which the initial scan has read the rows, or `None` once it has read all. Changes above this key
     /// are not counted yet.
     read_to: Option<Vec<u8>>,
     grown: BTreeSet<Box<[u8]>>,
-    /// The ranges that could not be read, in order. They have no segments, and changes in them are not counted. A
+    /// The unreadable key ranges, in order. They have no fingerprints, and changes in them are not counted. A
     /// comparison asks the other home for every row of such a range, and retries the read.
     damaged: Vec<KeyRange>,
 }
 
-/// A segment, or the part of it that lies in a range.
+/// A key range with a cached fingerprint (*segment*), or the part of it that lies in a compared range.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Piece {
     pub(crate) range: KeyRange,
-    /// The segment's fingerprint if all of it lies in the range, or `None` if the rows must be read.
+    /// The cached fingerprint if the compared range covers the whole segment, or `None` if the rows must be read.
     pub(crate) whole: Option<Fingerprint>,
 }
 
 impl Segments {
-    /// The segments of a disk that has not been read yet.
+    /// An empty fingerprint cache, for a disk that has not been scanned yet.
     pub(crate) fn unread() -> Self {
         Self {
             read_to: Some(Vec::new()),
@@ -189,7 +189,7 @@ impl Segments {
             .is_none_or(|read_to| !range.to.is_empty() && range.to <= *read_to)
     }
 
-    /// Adds the next segment of the initial scan. It ends at `to`, or with the keyspace if `to` is empty.
+    /// Caches the fingerprint of the next key range of the start-up scan. An empty `to` is the end of the keyspace.
     pub(crate) fn push_read(&mut self, first_row: Option<&[u8]>, to: Vec<u8>, fingerprint: Fingerprint) {
         self.insert(first_row, fingerprint);
         self.read_to = if to.is_empty() { None } else { Some(to) };
@@ -205,7 +205,7 @@ impl Segments {
         self.damage(range);
     }
 
-    /// Marks the segment of a key as damaged. Its row was unreadable during a change, so the fingerprint is unknown.
+    /// Marks the key range around `key` as damaged: the row was unreadable when changed, so the fingerprint is unknown.
     pub(crate) fn mark_damaged(&mut self, key: &[u8]) {
         if self.is_unread(key) || self.is_damaged_at(key) {
             return;
@@ -219,7 +219,7 @@ impl Segments {
         }
     }
 
-    /// Turns the beginning of a damaged range, up to `to`, into a segment, because it is readable again.
+    /// Caches a fingerprint for the beginning of a damaged key range, up to `to`, because it is readable again.
     pub(crate) fn push_healed(
         &mut self,
         damage: &KeyRange,
@@ -247,12 +247,12 @@ impl Segments {
         &self.damaged
     }
 
-    /// The number of rows in all segments.
+    /// The number of rows that the cached fingerprints cover.
     pub(crate) fn row_count(&self) -> u64 {
         self.by_start.values().map(|segment| segment.count).sum()
     }
 
-    /// The number of rows in the segment that begins with this key.
+    /// The number of rows in the fingerprinted range that begins with this key.
     pub(crate) fn row_count_at(&self, start: &[u8]) -> u64 {
         self.by_start.get(start).map_or(0, |segment| segment.count)
     }
@@ -309,7 +309,7 @@ impl Segments {
         self.read_to.as_ref().is_some_and(|read_to| key >= read_to.as_slice())
     }
 
-    /// Updates the fingerprint of a row's segment after the row was added, changed or removed.
+    /// Updates the cached fingerprint of a row's key range after the row was added, changed or removed.
     pub(crate) fn note(&mut self, key: &[u8], before: Option<Fingerprint>, after: Option<Fingerprint>) {
         if self.is_unread(key) || self.is_damaged_at(key) {
             return;
@@ -325,13 +325,13 @@ impl Segments {
         if fingerprint.count > SEGMENT_ROWS_MAX {
             self.grown.insert(start);
         } else if *fingerprint == Fingerprint::default() {
-            // A segment is removed with its last row. Otherwise keys that come and go would each leave one.
+            // A range's fingerprint is dropped with its last row, or keys that come and go would each leave one.
             self.by_start.remove(&start);
             self.grown.remove(&start);
         }
     }
 
-    /// The oversized segment that [`Self::take_grown`] returns next.
+    /// Peeks at the next fingerprinted range that has too many rows, which [`Self::take_grown`] dequeues.
     pub(crate) fn first_grown(&mut self) -> Option<KeyRange> {
         loop {
             if let Some(segment) = self.range_of(self.grown.first()?) {
@@ -341,14 +341,13 @@ impl Segments {
         }
     }
 
-    /// Dequeues a segment that has grown too large, for the caller to read and split.
+    /// Dequeues a fingerprinted range that has too many rows, for the caller to read and split.
     pub(crate) fn take_grown(&mut self) -> Option<KeyRange> {
         let start = self.grown.pop_first()?;
         self.range_of(&start)
     }
 
-    /// Replaces a segment by the parts that it was split into. Returns whether their fingerprints add up to the old
-    /// one.
+    /// Replaces a fingerprinted range by its subranges. Returns whether their fingerprints add up to the old one.
     pub(crate) fn replace(&mut self, segment: &KeyRange, cut: &[(Vec<u8>, Fingerprint)]) -> bool {
         let before = self.by_start.remove(segment.from.as_slice()).unwrap_or_default();
         let mut now = Fingerprint::default();
@@ -406,8 +405,8 @@ impl Segments {
         (&**start >= self.first_start(key)).then(|| start.clone())
     }
 
-    /// The lowest key at which a row's segment can begin: the start of its bucket, or the end of a damaged range. A
-    /// first segment begins there, so that it also covers rows that are later written below its first row.
+    /// The lowest key at which a row's fingerprinted range can begin: the start of its bucket, or the end of a damaged
+    /// range. A first range begins there, so that it also covers rows that are later written below its first row.
     fn first_start<'a>(&'a self, key: &'a [u8]) -> &'a [u8] {
         let damage = self.damaged.iter().rev().map(|damaged| damaged.to.as_slice());
         let behind = damage
@@ -417,7 +416,7 @@ impl Segments {
         prefix_of(key).max(behind)
     }
 
-    /// The range of a segment, as far as it has been read.
+    /// The fingerprinted range that begins at `start`, as far as the start-up scan has read it.
     fn range_of(&self, start: &[u8]) -> Option<KeyRange> {
         let mut from_it = self
             .by_start
@@ -432,7 +431,7 @@ impl Segments {
         Some(KeyRange::new(start.to_vec(), to))
     }
 
-    /// Where a segment ends: at the next one, with the rows of its bucket, or at damage.
+    /// Where a fingerprinted range ends: at the next one, at the end of its bucket, or at damaged rows.
     fn end_of(&self, start: &[u8], next: Option<&[u8]>) -> Vec<u8> {
         let end = match next {
             Some(next) if prefix_of(next) == prefix_of(start) => next.to_vec(),

@@ -28,7 +28,7 @@ pub(crate) const OWED_PREFIX: [u8; 2] = [0xff, 0];
 /// behind on this home.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GarbageBody {
-    /// When the garbage note was written, in Unix milliseconds.
+    /// When the body or tombstone was recorded as garbage, in Unix milliseconds.
     pub since_ms: u64,
     /// The N of a tombstone's key, kept here because it is forgotten when the bucket is deleted. 0 for a body.
     pub homes: u8,
@@ -76,7 +76,7 @@ pub struct ReplacedBody {
     pub context: Context,
     /// The fingerprint of the key's versions on the node that collects the garbage.
     pub versions: Fingerprint,
-    /// Whether the body was written after all absent members left. If not, it predates the last comparison with each.
+    /// Whether the dead body was written after all absent members left. If not, it predates their last comparisons.
     pub is_new: bool,
 }
 
@@ -149,15 +149,15 @@ pub struct HintsHeld {
 /// A node's statistics of the garbage that waits to be collected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct GarbageStats {
-    /// Dead bodies and tombstones that this node has noted as garbage. Each home of a key keeps its own notes.
+    /// The dead bodies and tombstones that this node has recorded as garbage. Each home of a key counts its own.
     pub bodies: u64,
     /// The bytes of the dead bodies, counted once and not for each copy.
     pub bytes: u64,
-    /// Notes of garbage that would be gone by now if garbage collection kept up.
+    /// The dead bodies and tombstones that would be gone by now if garbage collection kept up.
     pub overdue_bodies: u64,
     /// Bytes of the dead bodies that `overdue_bodies` counts.
     pub overdue_bytes: u64,
-    /// Notes of garbage that were removed since this node's start, whichever home collected the garbage.
+    /// The dead bodies and tombstones that were collected since this node's start, by whichever home.
     pub freed_bodies: u64,
     /// The bytes of the dead bodies that `freed_bodies` counts.
     pub freed_bytes: u64,

@@ -17,7 +17,7 @@ const TICKS_PER_MS: u64 = 4_096;
 /// boundary is left for versions whose ticks must be raised.
 const DATE_MS_MAX: u64 = IMPORT_BOUNDARY.0 / TICKS_PER_MS / 2;
 
-/// The dot that marks a context as changed by a client, where no dot of that change remains (rules M3, M6).
+/// A dummy dot that shows an import that a client has changed the key, if no real dot of that remains (rules M3, M6).
 pub const CLIENT_MARK: Dot = Dot {
     actor: ActorId(0),
     life: Tick(0),

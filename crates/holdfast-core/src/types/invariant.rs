@@ -21,7 +21,7 @@ pub enum DeletionCheck {
 }
 
 impl DeletionCheck {
-    /// The rule that a refused deletion of this kind would have broken.
+    /// The protocol rule that this safety check before a deletion enforces, as text.
     #[must_use]
     pub const fn rule(self) -> &'static str {
         match self {

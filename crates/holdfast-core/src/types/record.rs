@@ -49,7 +49,7 @@ impl Sibling {
         is_same && self.content.merge_amendments(&other.content)
     }
 
-    /// The sibling that records the removal of a version. Without a round it has the default dot, so any two are equal.
+    /// The sibling that marks a version as removed. Plain removals all have the default dot, and so are equal.
     pub(crate) const fn removal(dot: Dot) -> Self {
         Self {
             dot,
@@ -68,7 +68,7 @@ impl Sibling {
     }
 }
 
-/// The merge precedence of a version's record. Each class supersedes those listed before it (rule V2).
+/// Decides which copy of a version wins a merge: each variant beats those listed before it (rule V2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum VersionClass {
     Stored,
@@ -170,12 +170,12 @@ impl Record {
         !self.version.is_null() && self.newest().is_some_and(|own| own.class() == VersionClass::Locked)
     }
 
-    /// Whether no later attempt at this version's put can change its rank (rules V2, V7).
+    /// Whether this version's place in its key's history is final, even if its put is retried (rules V2, V7).
     pub(crate) fn has_final_rank(&self) -> bool {
         !self.version.is_null() && self.shown().is_none_or(|own| own.content.revision.is_found)
     }
 
-    /// The content of the sibling that a client's request wrote, for a round that amends it.
+    /// The metadata of the sibling that the given request wrote, so that an amendment can change it.
     pub(crate) fn content_mut(&mut self, request: RequestId) -> Option<&mut Content> {
         let sibling = self.siblings.iter_mut().rev().find(|own| own.request == request)?;
         Some(&mut sibling.content)
@@ -287,7 +287,7 @@ impl Record {
         if !other.version.is_null() {
             return self.merge_version(other);
         }
-        // The fenced copy wins, because the other may hold an unacknowledged write that covers the locked sibling.
+        // The copy with the object lock's fence wins: the other may hold an unacknowledged overwrite of the lock.
         if self.context.has_lock_fence() != other.context.has_lock_fence() {
             if other.context.has_lock_fence() {
                 self.siblings.clone_from(&other.siblings);
@@ -322,9 +322,9 @@ impl Record {
         self.merge_context(other) || changed
     }
 
-    /// Merges two records of one version (rule V2). The sibling of the higher class wins. Within a class, the one that
-    /// a conditional write has matched wins, or else the later attempt, and it gets the newer amendments of the two.
-    /// The context decides nothing: it only preserves the highest tick, even after a removal.
+    /// Merges two copies of one version (rule V2). The higher `VersionClass` wins. Within a class, the copy that a
+    /// conditional write has matched wins, or else the later attempt, and it gets the newer amendments of the two. The
+    /// context decides nothing: it only preserves the highest tick, even after a removal.
     fn merge_version(&mut self, other: &Self) -> bool {
         let Some(theirs) = other.newest() else { return false };
         let precedence = |one: &Sibling| {
@@ -336,7 +336,7 @@ impl Record {
                 one.modified_ms(),
             )
         };
-        // Amendments pass between imported copies of any class, since one may have a lock that an earlier one lacked.
+        // Two imported copies always merge their amendments, even if only the later import brought an object lock.
         let is_alike =
             |own: &Sibling| own.class() == theirs.class() || own.dot.is_imported() && theirs.dot.is_imported();
         let changed = match self.siblings.last_mut() {

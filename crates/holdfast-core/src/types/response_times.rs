@@ -38,7 +38,7 @@ const HEDGE_BURST: u32 = 12;
 /// The few late answers after a partition or a pause do not suffice.
 const CONGESTED_US: u64 = 150_000;
 const CONGESTED_ANSWERS: u32 = 32;
-/// Replaces [`CONGESTED_ANSWERS`] for chunk writes: a hard disk completes only a few a second, and repeats are costly.
+/// How many slow chunk writes show congestion. Few, as a hard disk does only a few a second and retries are costly.
 const CONGESTED_CHUNK_WRITES: u32 = 4;
 
 /// The interval at which an overdue request is compared with the usual response time again, in milliseconds.
@@ -69,7 +69,7 @@ struct MemberTimes {
     average_us: u64,
     forgotten_us: u64,
     answered_us: u64,
-    /// Whether the member has answered nothing since a request that became an outlier.
+    /// Whether the member has answered nothing since a request that took far longer than other members need.
     is_silent: bool,
     avoided_until_us: u64,
 }
@@ -80,7 +80,7 @@ pub(crate) struct WorkTimes {
     members: BTreeMap<NodeId, MemberTimes>,
     /// How many more answers must arrive to pay for past hedged reads.
     hedge_debt: u32,
-    /// A counter that rises with each answer of a congested member, and falls with every other answer.
+    /// Evidence of congested disks: rises with each answer of a member that is slow on average, and falls with others.
     congested_answers: u32,
     forgotten_us: u64,
 }
@@ -139,7 +139,7 @@ impl WorkTimes {
         let exceeds = |factor: u64, excess_us: u64| usual_us.map(|us| waited_us >= (us * factor).min(us + excess_us));
         let is_outlier = exceeds(OUTLIER_FACTOR, OUTLIER_EXCESS_US).unwrap_or(true);
         let member = self.members.entry(node).or_default();
-        // Ignores answers in the first quarter of the wait, when a hung disk may still have finished earlier requests.
+        // An answer in the first quarter of the wait is no sign of life: the disk may have hung just after it.
         member.is_silent |= is_outlier && member.answered_us <= asked_us + waited_us / 4;
         if member.is_silent || exceeds(STALLED_FACTOR, STALLED_EXCESS_US).unwrap_or(waited_us >= STALLED_EXCESS_US) {
             member.avoided_until_us = now_us + AVOIDED_FOR_US;
@@ -151,8 +151,8 @@ impl WorkTimes {
         }
     }
 
-    /// Whether an overdue read may be hedged with `reads` other reads. For an outlier they are charged to the hedging
-    /// budget, and for a stalled member they are free.
+    /// Whether an overdue read may be hedged with `reads` other reads. They count against the hedging limit if the
+    /// member is only slow, and are free if it has stalled.
     pub(crate) fn try_hedge(&mut self, node: NodeId, asked_us: u64, now_us: u64, reads: u8) -> bool {
         let debt = self.hedge_debt + u32::from(reads) * ANSWERS_PER_HEDGE;
         match self.judge(node, asked_us, now_us) {

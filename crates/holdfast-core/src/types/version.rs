@@ -37,12 +37,12 @@ impl VersionRank {
 pub struct VersionQuestion {
     /// The versions whose records the node must return, even if they are removed.
     pub asked: Vec<VersionId>,
-    /// The `asked` versions that the node must not report as its newest, since another node has a superseding record.
+    /// The versions in `asked` that a node must not report as its newest, as another node has superseded them.
     pub skipped: Vec<VersionId>,
 }
 
 impl VersionQuestion {
-    /// Whether every answer to this question includes its node's record of the given version.
+    /// Whether this query for a key's versions makes each node return its record of `version`.
     pub(crate) fn asks(&self, version: VersionId) -> bool {
         version.is_null() || self.asked.contains(&version)
     }

@@ -52,6 +52,6 @@ pub struct LinkReport {
     pub waited_us: u64,
     /// How long the member's machine has acknowledged no byte, in microseconds. At most `waited_us`.
     pub idle_us: u64,
-    /// Further transfers, which wait for the rate limit on background work and not for the link (rule Z4).
+    /// The messages that wait for the rate limit on background traffic, and not for the network (rule Z4).
     pub held: Vec<Transfer>,
 }

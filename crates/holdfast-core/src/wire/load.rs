@@ -1,11 +1,11 @@
-//! Loads: the rows that a step will read, named before the step is taken (rule Q5).
+//! Loads: prefetches of the rows that the core will read while it handles an event, in one *step* (rule Q5).
 //!
-//! The core asks for a load with [`crate::wire::effect::Effect::Load`]. The runtime reads the rows
-//! without the core's lock, and answers with [`crate::node::Input::Loaded`]. While the core handles
-//! that input, these rows are in memory. `replica/loads.rs` says which rows each kind of read covers.
+//! The core asks for a load with [`crate::wire::effect::Effect::Load`]. The runtime reads the rows without the core's
+//! lock, and answers with [`crate::node::Input::Loaded`]. While the core handles that input, these rows are in memory.
+//! `replica/loads.rs` says which rows each kind of read covers.
 //!
-//! **Invariant**: a load decides nothing. The step reads through [`crate::types::storage::Storage`]
-//! and sees the newest rows, so a row that a load has left out costs time, and never changes an answer.
+//! **Invariant**: a load decides nothing. The step reads through [`crate::types::storage::Storage`] and sees the newest
+//! rows, so a row that a load has left out costs time, and never changes an answer.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -31,13 +31,13 @@ impl LoadToken {
     }
 }
 
-/// The rows to prefetch for one step of the core, which will read them.
+/// The rows to prefetch from disk before the core handles an event that reads them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Load {
     pub(crate) reads: Vec<PlannedRead>,
 }
 
-/// One of the reads of a load.
+/// One item to prefetch: a row, an object key's rows, or a scan.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum PlannedRead {
     Row(Space, Vec<u8>),
@@ -56,7 +56,7 @@ pub(crate) enum PlannedRead {
     Scan(ScanPlan),
 }
 
-/// A function that prefetches the rows which a step will scan. It is defined next to the code of that step.
+/// A function that prefetches the rows of a scan. It is defined next to the code that does the scan.
 #[derive(Clone)]
 pub(crate) struct ScanPlan(pub(crate) Arc<dyn Scan>);
 
@@ -96,7 +96,7 @@ impl fmt::Debug for ScanPlan {
     }
 }
 
-/// Which rows of a key are read, in addition to its record and its hint.
+/// Which rows of an object key are prefetched, in addition to its record and its hint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct KeyRows {
     pub(crate) bodies: WantedBodies,
@@ -106,36 +106,36 @@ pub(crate) struct KeyRows {
     /// The digest of the asking member's copy. If the record has the same digest, no body is loaded.
     pub(crate) unless_digest: Option<Digest>,
     pub(crate) change: KeyChange,
-    /// Whether the key's acceptor state and proposal are loaded.
+    /// Whether the key's Paxos state and accepted proposal are prefetched.
     pub(crate) rounds: bool,
 }
 
-/// How a step may change a key. A change also needs the rows with object counts and notes of garbage to be loaded.
+/// How a key may change after its rows are prefetched. A change also needs the object counts and the garbage rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum KeyChange {
     None,
-    /// The step stores one value. If the key is new, that creates neither siblings nor garbage.
+    /// One value will be stored. If the key is new, that creates neither siblings nor garbage.
     OneValue,
     Any,
-    /// The step removes the key, and searches for body rows that the key's record does not refer to.
+    /// The key will be removed, which includes a search for body rows that its record does not refer to.
     Drop,
 }
 
 impl KeyRows {
-    /// All rows of a key that any step may read, apart from its uploads.
+    /// Prefetches all rows of a key, apart from its multipart uploads.
     pub(crate) const ALL: Self = Self {
         rounds: true,
         change: KeyChange::Any,
         ..Self::read(WantedBodies::All)
     };
 
-    /// The rows of a key that a step needs to inspect the state of its rounds.
+    /// Prefetches a key's record and Paxos state, without bodies.
     pub(crate) const ROUNDS: Self = Self {
         rounds: true,
         ..Self::read(WantedBodies::None)
     };
 
-    /// The rows of a key that a read-only step needs.
+    /// Prefetches what a read of a key needs: its record, its hint and the given bodies.
     pub(crate) const fn read(bodies: WantedBodies) -> Self {
         Self {
             bodies,
@@ -146,7 +146,7 @@ impl KeyRows {
         }
     }
 
-    /// The rows of a key that a step needs to merge another copy into this node's.
+    /// Prefetches the rows that are needed to merge another copy of a key into this node's.
     pub(crate) const fn change(change: KeyChange) -> Self {
         Self {
             change,
@@ -156,7 +156,7 @@ impl KeyRows {
 }
 
 impl Load {
-    /// The load of a step that reads nothing.
+    /// Prefetches nothing.
     pub(crate) const NONE: Self = Self { reads: Vec::new() };
 
     pub(crate) fn key(place: &Place, rows: KeyRows) -> Self {
@@ -218,8 +218,7 @@ impl<T: Into<Self>> FromIterator<T> for Load {
     }
 }
 
-/// Prefetches rows from a disk, and keeps them for the step that waits. It reports no errors: the step meets them when
-/// it reads the same rows.
+/// Prefetches rows from a disk into memory. It reports no errors: the core meets them when it reads the same rows.
 pub trait RowLoader {
     /// Loads a row, and returns it if it exists and can be read.
     fn row(&mut self, space: Space, key: Vec<u8>) -> Option<Bytes>;

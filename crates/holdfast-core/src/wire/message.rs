@@ -257,7 +257,7 @@ pub enum Message {
         op: OpId,
         result: Result<RoundReply, Refusal>,
     },
-    /// A step in a change of the layout (rules L2 to L5).
+    /// A request that belongs to a layout change: a vote, a progress poll, or a move of data (rules L2 to L5).
     Layout { op: OpId, ask: Box<LayoutRequest> },
     /// The answer to [`Self::Layout`].
     LayoutReply {
@@ -348,7 +348,7 @@ pub enum WritePurpose {
 pub struct WriteReceipt {
     /// The context of the home's copy after the write.
     pub context: Context,
-    /// The copy's whole context before the write, if the copy held siblings that the write had not seen (rule D4).
+    /// The home's context before the write, if the home held siblings that the write had not seen (rule D4).
     pub beyond: Option<Context>,
     /// How many homes the node stood in for in the write that this receipt answers (rule H1).
     pub stands_for: u8,
@@ -377,7 +377,7 @@ pub struct VersionsHeld {
     pub highest: Tick,
     /// The newest version with an id that is neither removed here nor skipped.
     pub newest: Option<VersionId>,
-    /// The records of that version, of the null version, and of those that were asked for.
+    /// The records of the `newest` version, of the null version, and of the versions that were asked for.
     pub copies: Vec<RecordCopy>,
 }
 

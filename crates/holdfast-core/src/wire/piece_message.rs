@@ -12,7 +12,7 @@ use crate::wire::message::Refusal;
 pub enum PieceRequest {
     /// Asks a member to store a piece. It answers with a `WriteChunkReply` once the piece is synced.
     Write(ChunkHeader, PieceBody),
-    /// Asks for a range of a piece. Only this request is served under any layout stamp, as a piece never changes.
+    /// Asks for a range of a piece. Only this request is served under any layout version, as a piece never changes.
     Read(PieceRange),
     /// Asks which pieces of a chunk the member holds (rule E7).
     Survey {
@@ -106,7 +106,7 @@ pub enum ReadOnlyQuestion {
         partition: Partition,
         chunk: ChunkId,
         pass: u32,
-        /// The survey's answer for this node's own disk, to which the pieces on read-only disks are added.
+        /// The chunk's pieces on this node's own disk, to which those on the host's read-only disks are added.
         own: Result<HeldPieces, Refusal>,
     },
 }

@@ -178,7 +178,7 @@ impl BucketDeletion {
         &self.bucket
     }
 
-    /// The next request of the bucket's deletion. Each needs a request id of its own.
+    /// The next request to send in order to delete the bucket. Each needs a request id of its own.
     #[must_use]
     pub fn request(&self) -> Request {
         // Lists without stand-ins, which cannot show that a bucket is empty, and with an R that overlaps every W.

@@ -100,7 +100,7 @@ impl Put {
     #[must_use]
     pub const fn needs_round(&self) -> bool {
         let by_value = match self.value {
-            // An import ranks below clients' writes (rule M1). Only their lock on an earlier copy can conflict.
+            // An import never beats a client's write (rule M1), so it needs a round only if a client may lock it.
             PutValue::Imported(ref imported) => {
                 return imported.version.is_null()
                     && self.settings.is_importing()

@@ -97,8 +97,8 @@ pub enum RoundRequest {
     Copy(AcceptorCursor),
 }
 
-/// The position in copying a member's acceptor states. Receipts are copied after the acceptor states, so that no copied
-/// state refers to a commit whose receipts were missed.
+/// The position in copying a member's Paxos registers. The stored outcomes of requests (*receipts*) are copied last, so
+/// that no copied register refers to a commit whose receipts were missed.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct AcceptorCursor {
     /// The one key whose acceptor state is wanted, or `None` for all keys of which the sender is a home.

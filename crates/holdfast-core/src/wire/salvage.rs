@@ -39,8 +39,8 @@ pub struct OldDisk {
     pub layout: Arc<Layout>,
     /// For each other member, a time at which the old disk was in use and heard from it, in Unix milliseconds.
     pub contacts: Vec<(NodeId, u64)>,
-    /// Whether the disk is damaged. Damage can hide a row's deletion, and so expose a value from long before the times
-    /// in `contacts`.
+    /// Whether the salvaged disk is damaged. Damage can hide a row's deletion, and so expose a value from long before
+    /// the times in `contacts`.
     pub is_damaged: bool,
 }
 

@@ -25,9 +25,9 @@ pub(super) struct Candidate {
     pub(super) key: Vec<u8>,
     pub(super) place: Place,
     pub(super) parts: Vec<ManifestPart>,
-    /// Whether the note has further parts, which stay because a home still references them or they missed the gate.
+    /// Whether some parts of this dead body stay, because a home still references them or they missed the gate.
     pub(super) is_partial: bool,
-    /// The tombstone that may be deleted. `None` for a body, and until the batch's tombstones are read.
+    /// The tombstone to collect. `None` if this garbage is a dead body, or its tombstone has not been read yet.
     pub(super) tombstone: Option<Tombstone>,
     /// How many homes the key has.
     pub(super) n: u8,
@@ -44,14 +44,13 @@ impl Candidate {
         self.is_partial |= self.parts.len() < count;
     }
 
-    /// Whether this candidate has nothing left to collect: all its parts are still referenced, or its key
-    /// has a live sibling again.
+    /// Whether nothing of this garbage may be deleted: all its parts are in use, or its key was written again.
     const fn is_kept_whole(&self) -> bool {
         self.parts.is_empty() && self.tombstone.is_none()
     }
 
-    /// Begins the hashes by which a [`Gate`] recognises this garbage. They cover the note and the homes that were
-    /// asked. They are keyed, so that no client can choose object keys whose hashes collide.
+    /// Begins the hash by which a [`Gate`] remembers this garbage. It covers the garbage row's key and the homes that
+    /// were asked. The hash is keyed, so that no client can choose object keys whose hashes collide.
     fn hasher(&self, step: &GcStep<'_>) -> blake3::Hasher {
         let mut hasher = blake3::Hasher::new_keyed(&step.config().fingerprint_key.0);
         hasher.update(&[self.n, self.replaced.is_some().into()]);
@@ -74,7 +73,7 @@ fn part_hash(note: &blake3::Hasher, part: &ManifestPart) -> u64 {
     first_u64(&note.clone().update(&part.id.0.to_be_bytes()).finalize())
 }
 
-/// Hashes a tombstone for the gate. A key that is written and deleted again keeps its note, but gets another hash.
+/// The hash by which a [`Gate`] remembers a tombstone. It changes if the key is written and deleted again.
 fn tombstone_hash(note: &blake3::Hasher, tombstone: &Tombstone) -> u64 {
     let mut hasher = note.clone();
     hasher.update(&tombstone.digest.0);
@@ -89,11 +88,11 @@ fn tombstone_hash(note: &blake3::Hasher, tombstone: &Tombstone) -> u64 {
 
 #[derive(Default)]
 pub(super) struct GarbageBatch {
-    /// The batch's garbage notes, in the order of their keys.
+    /// The dead bodies and tombstones that may be deleted, sorted by the keys of their garbage rows.
     candidates: Vec<Candidate>,
-    /// The number of parts and tombstones that were added to the batch.
+    /// The number of dead bodies' parts and of tombstones that were added to this batch of garbage.
     size: usize,
-    /// The batch's chunks that the members have not been asked to remove yet.
+    /// The garbage chunks that the members have not been asked to delete yet.
     unremoved: VecDeque<ChunkRange>,
     /// The homes that have agreed to the removal of each part, and of each tombstone by its digest.
     agreed_parts: BTreeSet<(NodeId, PartId)>,
@@ -112,7 +111,7 @@ impl GarbageBatch {
         self.size
     }
 
-    /// The rows that [`Self::read_tombstones`] and [`Self::ask_homes`] read.
+    /// The rows to prefetch for [`Self::read_tombstones`] and [`Self::ask_homes`].
     pub(super) fn load(&self, step: &GcStep<'_>) -> Load {
         let of_note = |one: &Candidate| match one.replaced {
             Some(_) => Load::row(Space::Rows, &one.place.row_key()),
@@ -137,7 +136,7 @@ impl GarbageBatch {
         });
     }
 
-    /// Adds the batch's garbage, which all homes have confirmed, to what waits at the gate.
+    /// Records in `gate` that no home needs this garbage, so that it can be deleted after the gate's safety wait.
     pub(super) fn confirm(&self, step: &GcStep<'_>, gate: &mut Gate) {
         for candidate in &self.candidates {
             let note = candidate.hasher(step);
@@ -148,7 +147,7 @@ impl GarbageBatch {
         }
     }
 
-    /// Drops from the batch all garbage that has not waited at this gate. A later pass collects it.
+    /// Drops from the batch all garbage that was not confirmed before the gate's wait. A later pass collects it.
     pub(super) fn keep_confirmed(&mut self, step: &GcStep<'_>, gate: &Gate) {
         self.candidates.retain_mut(|candidate| {
             let note = candidate.hasher(step);
@@ -184,7 +183,7 @@ impl GarbageBatch {
         self.agreed_replaced.extend(parts.map(|part| (member, *part)));
     }
 
-    /// Drops from the batch the replaced bodies that some member has not agreed to. Returns their partitions and bytes.
+    /// Spares the overwritten bodies whose deletion some member has not agreed to. Returns their partitions and bytes.
     pub(super) fn drop_objected(&mut self, step: &GcStep<'_>) -> Vec<(Partition, u64)> {
         let agreed = &self.agreed_replaced;
         let is_agreed = |part: &ManifestPart| step.present_members().all(|member| agreed.contains(&(member, part.id)));
@@ -195,8 +194,8 @@ impl GarbageBatch {
             .collect()
     }
 
-    /// The key of a note whose deletion some home has not agreed to. Garbage with objections has already left the
-    /// batch, so this safety check finds a home that was never asked.
+    /// The key of a garbage row whose deletion some home has not agreed to. Garbage with objections has already been
+    /// spared, so this safety check finds a home that was never asked.
     pub(super) fn first_unagreed(&self) -> Option<&[u8]> {
         let has_agreed = |one: &Candidate, home: NodeId| {
             one.parts
@@ -211,8 +210,8 @@ impl GarbageBatch {
         self.candidates.iter().find(is_unagreed).map(|one| one.key.as_slice())
     }
 
-    /// Drops from the batch the parts that a home still references. A part that is listed twice has a damaged row on
-    /// that home, which may never report it as garbage again. So its whole note is kept for a later pass.
+    /// Spares the parts of dead bodies that a home still references. A part that is listed twice has a damaged row on
+    /// that home, which may never report it as garbage again. So its whole garbage row is kept for a later pass.
     pub(super) fn drop_referenced(&mut self, listed: Vec<PartId>) {
         let mut named = BTreeSet::new();
         let uncertain = BTreeSet::from_iter(listed.into_iter().filter(|part| !named.insert(*part)));
@@ -223,8 +222,8 @@ impl GarbageBatch {
         }
     }
 
-    /// Drops from the batch the tombstones that some home does not hold in exactly this form: the home has missed the
-    /// deletion, or has seen a later write. These tombstones wait for a later pass.
+    /// Spares the tombstones that some home does not hold in exactly this form: the home has missed the deletion, or
+    /// has seen a later write. These tombstones wait for a later pass of the garbage collector.
     pub(super) fn drop_differing(&mut self, asked: &[Tombstone], otherwise: &[u32]) {
         let differing: BTreeSet<_> = otherwise
             .iter()
@@ -236,19 +235,19 @@ impl GarbageBatch {
             .retain(|candidate| !candidate.tombstone.as_ref().is_some_and(differs));
     }
 
-    /// Drops from the batch a body of which a part could not be removed, so that its garbage notes stay on disk.
+    /// Skips a dead body of which a part could not be deleted, so that its garbage rows stay on disk for a retry.
     pub(super) fn drop_body_of(&mut self, part: PartId) {
         self.candidates
             .retain(|candidate| candidate.parts.iter().all(|other| other.id != part));
     }
 
-    /// Removes from the batch the garbage notes that have nothing left to collect, and returns their keys.
+    /// Takes out the supposed garbage of which nothing may be deleted, and returns the keys of its garbage rows.
     pub(super) fn take_kept_whole(&mut self) -> Vec<Vec<u8>> {
         let kept = self.candidates.extract_if(.., |candidate| candidate.is_kept_whole());
         kept.map(|candidate| candidate.key).collect()
     }
 
-    /// How many bodies the batch has, and their bytes.
+    /// The number of dead bodies in this batch of garbage, and their bytes.
     pub(super) fn bodies(&self) -> (u32, u64) {
         let bodies = self.candidates.iter().filter(|candidate| !candidate.parts.is_empty());
         let bytes = self.parts().fold(0, |bytes, part| part.size.saturating_add(bytes));
@@ -259,7 +258,7 @@ impl GarbageBatch {
         self.candidates.iter().flat_map(|candidate| &candidate.parts)
     }
 
-    /// Pairs each tombstone of the batch with each home of its key.
+    /// Pairs each tombstone that is being collected with each home of its key.
     fn tombstones(&self, step: &GcStep<'_>) -> Vec<(NodeId, Tombstone)> {
         let mut tombstones = Vec::new();
         for candidate in &self.candidates {
@@ -270,7 +269,7 @@ impl GarbageBatch {
         tombstones
     }
 
-    /// Asks the homes which parts of the batch they still reference, and whether they hold its tombstones.
+    /// Asks the homes which parts of the dead bodies they still reference, and whether they hold the tombstones.
     pub(super) fn ask_homes(&self, step: &GcStep<'_>, requests: &mut GcRequests) {
         let names = self.candidates.iter().flat_map(|candidate| {
             candidate.asked_homes(step).flat_map(move |home| {
@@ -303,7 +302,7 @@ impl GarbageBatch {
         requests.queue_names(names, |bodies| GcRequest::Replaced(absent.clone(), bodies));
     }
 
-    /// Lists the batch's chunks for [`Self::ask_to_remove`], and stores that absent members must remove them later.
+    /// Lists the garbage chunks for [`Self::ask_to_remove`], and stores that absent members must delete them later.
     pub(super) fn begin_removal(&mut self, step: &mut GcStep<'_>) {
         self.unremoved = self.parts().map(ChunkRange::of).collect();
         if step.gc.pass.absent.as_ref().and_then(Absent::first).is_some() {
@@ -319,7 +318,7 @@ impl GarbageBatch {
         !self.unremoved.is_empty()
     }
 
-    /// Asks all present members that may hold chunks to remove the batch's next chunks.
+    /// Asks all present members that may hold chunks to delete the next garbage chunks.
     pub(super) fn ask_to_remove(&mut self, step: &GcStep<'_>, requests: &mut GcRequests) {
         requests.queue_removal(&mut self.unremoved, step.present_members());
     }
@@ -331,18 +330,18 @@ impl GarbageBatch {
         requests.queue_names(others, GcRequest::Erase);
     }
 
-    /// Erases this node's tombstones, and has the homes delete their notes of the bodies. A home deletes
-    /// its note of a tombstone together with the tombstone.
+    /// Erases this node's collected tombstones, and has the homes delete their garbage rows of the freed bodies. A
+    /// tombstone's garbage row is deleted together with the tombstone.
     pub(super) fn ask_to_forget(&self, step: &GcStep<'_>, requests: &mut GcRequests) {
         let me = step.me();
         let own = self.tombstones(step).into_iter().filter(|(home, _)| *home == me);
         requests.queue_names(own, GcRequest::Erase);
         let bodies = self.candidates.iter().filter(|candidate| candidate.tombstone.is_none());
         let keys = bodies.flat_map(|candidate| {
-            // This node deletes its note even if it is not a home of the key, because a sweep notes such bodies too.
+            // This node deletes its garbage row even if it is no home of the key: the daily sweep writes such rows.
             let own = (!candidate.homes.contains(&me)).then_some(me);
             let nodes = candidate.homes.iter().copied().chain(own);
-            // Other homes keep a partly collected note: they may have added a part to it that they dropped since.
+            // Other homes keep the garbage row of a partly freed body: they may have added a part to it since.
             let nodes = nodes.filter(move |node| *node == me || !candidate.is_partial);
             nodes.map(|node| (node, candidate.key.clone()))
         });

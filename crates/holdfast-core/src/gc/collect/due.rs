@@ -1,4 +1,4 @@
-//! Decides which garbage notes this node collects now, and which nodes it asks about them (rule D10).
+//! Decides which dead bodies and tombstones this node collects now, and which nodes it asks about them (rule D10).
 
 use alloc::vec::Vec;
 
@@ -12,8 +12,8 @@ use crate::types::garbage::GarbageBody;
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
 
-/// A home delays collecting a key's garbage for at most this many homes before it in the preference list. For each of
-/// them it waits as long as two gates take.
+/// Homes collect a key's garbage in preference order: each waits two gate periods for every home before it, but for at
+/// most this many homes.
 const EARLIER_HOMES_MAX: usize = 2;
 
 /// How many homes the key of this garbage has, and which nodes to ask. At least the default number of homes is asked,
@@ -35,10 +35,10 @@ pub(super) fn homes_of_garbage(step: &GcStep<'_>, place: &Place, body: &GarbageB
     (n, step.layout().homes(place.partition, asked).collect())
 }
 
-/// The times, in Unix milliseconds, that decide which garbage notes are due for one collection.
+/// The times, in Unix milliseconds, that decide which garbage is old enough to be collected.
 #[derive(Clone, Copy)]
 pub(super) struct DueTimes {
-    /// When the collection began.
+    /// When the collection of this garbage began.
     now_ms: u64,
     /// Shortens the delay before bodies are collected on full disks (rule X2). Tombstones are small, and keep it whole.
     grace: Grace,
@@ -60,16 +60,16 @@ impl DueTimes {
         }
     }
 
-    /// The latest time, in Unix milliseconds, at which a garbage note can have been written and be due now.
+    /// The cutoff in Unix milliseconds: garbage that was recorded later is too young to be collected now.
     pub(super) fn latest_ms(self, step: &GcStep<'_>) -> u64 {
         let waited_ms = self.now_ms.saturating_sub(body_wait_ms(step.config(), self.grace));
         waited_ms.max(self.asked_ms.unwrap_or(0))
     }
 
-    /// Whether it is this node's turn to collect a garbage note whose key has these homes.
+    /// Whether this garbage is old enough for this node to collect it. Later homes of the key wait longer.
     pub(super) fn is_due(self, step: &GcStep<'_>, body: &GarbageBody, homes: &[NodeId]) -> bool {
         let is_tombstone = body.manifest.parts.is_empty();
-        // After an operator's request to free space, we do not wait for earlier homes: they may not have been asked.
+        // If an operator has asked to free space, do not leave the garbage to earlier homes: they may not know.
         if Some(body.since_ms) <= self.asked_ms && !is_tombstone {
             return true;
         }

@@ -1,4 +1,5 @@
-//! The state that a collection keeps while it waits at the gate, and its check of the members' hints (rule G1).
+//! The gate of garbage collection: garbage is deleted only after all messages in flight have expired, and if no member
+//! held a hint for its partition meanwhile (rule G1).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -8,32 +9,32 @@ use crate::replica::step::Step;
 use crate::types::garbage::{GcBlocker, HintsHeld};
 use crate::types::ids::{NodeId, Partition};
 
-/// The garbage that all homes have confirmed before the wait at the gate. The notes stay on disk and are read again
-/// afterwards, so a hash of eight bytes for each part or tombstone is enough.
+/// The garbage that no home needs, remembered while the collector waits for messages in flight to expire. Its rows are
+/// read again afterwards, so a hash of eight bytes for each part or tombstone is enough.
 #[derive(Default)]
 pub(super) struct Gate {
-    /// A keyed hash of each confirmed part and tombstone. Sorted once the wait at the gate begins.
+    /// A keyed hash of each body part and tombstone that no home needs. Sorted once the gate's wait begins.
     confirmed: Vec<u64>,
-    /// The number of garbage notes to which the confirmed parts and tombstones belong.
+    /// The number of dead bodies and tombstones that wait at this gate.
     notes: u64,
-    /// The keys of the first and the last garbage note that the homes have confirmed.
+    /// The row keys of the first and the last garbage that waits at this gate.
     first_key: Vec<u8>,
     last_key: Vec<u8>,
-    /// The partitions of the confirmed garbage, except those for which a member has reported hints.
+    /// The partitions of the garbage that waits at this gate, except those for which a member has reported hints.
     partitions: BTreeSet<Partition>,
-    /// Whether some confirmed notes are of replaced bodies, which do not wait for their partitions' hints (rule X1).
+    /// Whether the waiting garbage includes overwritten bodies that may be freed despite hints (rule X1).
     has_replaced: bool,
-    /// The hints that each member reported before the wait at the gate.
+    /// The hints that each member reported to the garbage collector before the gate's wait.
     hints_before: BTreeMap<NodeId, HintsHeld>,
-    /// When the last member reported its hints before the wait at the gate, in monotonic microseconds.
+    /// When the garbage collector got the last hint report before the gate's wait, in monotonic microseconds.
     answered_us: u64,
-    /// The members that have reported their hints a second time, after the gate's whole wait.
+    /// The members that have reported their hints to the garbage collector again, after the gate's whole wait.
     answered_after_wait: BTreeSet<NodeId>,
 }
 
 impl Gate {
-    /// Adds the hashes of a garbage note's confirmed parts or tombstone. Notes must come in the order of their keys.
-    /// `partition` is `None` if hints do not block the note.
+    /// Remembers the hashes of a dead body's parts, or of a tombstone, that no home needs. Calls must come in the order
+    /// of `key`. `partition` is `None` if hints do not block this garbage.
     pub(super) fn confirm(&mut self, key: &[u8], partition: Option<Partition>, hashes: impl Iterator<Item = u64>) {
         if self.confirmed.is_empty() {
             self.first_key = key.to_vec();
@@ -53,7 +54,7 @@ impl Gate {
         self.notes
     }
 
-    /// Prepares for the wait at the gate. Returns the range of keys in which the confirmed garbage notes lie.
+    /// Stops adding garbage to this gate. Returns the range of row keys in which the waiting garbage lies.
     pub(super) fn close(&mut self) -> (Vec<u8>, Vec<u8>) {
         self.confirmed.sort_unstable();
         self.confirmed.shrink_to_fit();
@@ -66,12 +67,12 @@ impl Gate {
         self.confirmed.binary_search(&hash).is_ok()
     }
 
-    /// The partitions whose garbage may still pass the gate, because no member has reported hints for them.
+    /// The partitions whose garbage may still be deleted, because no member has reported hints for them.
     pub(super) const fn partitions(&self) -> &BTreeSet<Partition> {
         &self.partitions
     }
 
-    /// Whether hints block all the garbage that waits at this gate.
+    /// Whether none of the waiting garbage may be deleted, because hints may still refer to it.
     pub(super) fn is_shut(&self) -> bool {
         self.partitions.is_empty() && !self.has_replaced
     }
@@ -91,14 +92,14 @@ impl Gate {
             .all(|member| self.answered_after_wait.contains(&member))
     }
 
-    /// Records a member's hints before the wait at the gate. Returns whether they block some garbage.
+    /// Records a member's hints before the gate's wait. Returns whether they keep some garbage from being deleted.
     pub(super) fn note_hints_before(&mut self, node: NodeId, held: HintsHeld) -> bool {
         let is_holder = self.keep_partitions(&hint_counters(&held), |_, _| true);
         self.hints_before.insert(node, held);
         is_holder
     }
 
-    /// Records a member's hints after the wait, and returns whether they block garbage. Fails if it has restarted.
+    /// Records a member's hints after the gate's wait, and returns whether they block garbage. Fails if it restarted.
     pub(super) fn note_hints_after(&mut self, node: NodeId, held: &HintsHeld) -> Result<bool, GcBlocker> {
         let before = self.hints_before.get(&node).filter(|before| before.run == held.run);
         let before = hint_counters(before.ok_or(GcBlocker::Restarted)?);
@@ -126,7 +127,7 @@ fn hint_counters(held: &HintsHeld) -> BTreeMap<Partition, u64> {
         .collect()
 }
 
-/// Fails if a member's clock is far off. Messages expire by wall clock (rule G2), so the gate would prove nothing.
+/// Stops garbage collection if a member's clock is far off, because messages expire by wall clock (rule G2).
 pub(super) fn check_clock(step: &GcStep<'_>, held: &HintsHeld) -> Result<(), GcBlocker> {
     if held.wall_ms.abs_diff(step.now().wall_ms) > step.config().message_life_ms {
         return Err(GcBlocker::ClockOff);

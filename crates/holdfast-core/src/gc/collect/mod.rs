@@ -54,11 +54,11 @@ use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
 
-/// The most parts and tombstones in a collection's batch. The parts of one note stay together, and can exceed this.
+/// The most body parts and tombstones in one batch of garbage. One body's parts stay together, and can exceed this.
 const BATCH_SIZE: usize = 256;
 
-/// A backlog of garbage is shared among at least this many collections. A single collection waits for a sync after each
-/// batch, and would leave the disks idle.
+/// Much garbage is split among at least this many concurrent collections. A single collection waits for a sync after
+/// each batch, and would leave the disks idle.
 const SHARES_OF_BACKLOG: u64 = 16;
 
 /// How often a collection resends an unanswered request before it gives up.
@@ -67,36 +67,36 @@ const RESENDS_MAX: u32 = 40;
 /// The pause between two pages of garbage notes, in milliseconds. It lets requests of clients run in between.
 const PAGE_PAUSE_MS: u64 = 1;
 
-/// A collection whose gate has opened polls at this interval for its turn to remove garbage, in milliseconds.
+/// The interval at which a garbage collection polls for its turn to delete, after its gate's wait, in milliseconds.
 const TURN_POLL_MS: u64 = 500;
 
-/// What a collection does next, or waits for.
+/// The state of a garbage collection: what it does next, or waits for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Stage {
-    /// Counting a page of the garbage notes that were left uncounted when the node started.
+    /// Counting a page of the garbage rows that were already on disk when the node started.
     Count,
-    /// Reading a page of garbage notes from the cursor on, to fill the batch.
+    /// Reading the next page of garbage rows, to fill a batch with garbage to collect.
     Scan,
     /// Asking all members for which partitions they hold hints, so that the collector's pass can skip those.
     Probe,
-    /// Reading the tombstones of the batch.
+    /// Reading the tombstones that are to be collected.
     ReadTombstones,
-    /// Asking the homes which parts of the batch they still reference, and whether they hold its tombstones.
+    /// Asking the homes which parts of the dead bodies they still reference, and whether they hold the tombstones.
     References,
-    /// Deleting these garbage notes, which have nothing left to collect. Only this node's notes are deleted: another
-    /// home may have dropped the sibling since, and then still needs its note.
+    /// Deleting these garbage rows, because their data is still in use. Only this node's rows are deleted: another home
+    /// may have dropped the sibling since, and then still needs its row.
     Dismiss(Vec<Vec<u8>>),
-    /// Asking all members whether they hold hints, before the wait at the gate.
+    /// Asking all members whether they hold hints, before waiting for messages in flight to expire.
     HintsBefore,
-    /// Waiting at the gate until every earlier message has expired. `opens_us` is in monotonic microseconds.
+    /// Waiting until every message that could refer to the garbage has expired: at `opens_us`, monotonic microseconds.
     Gate { opens_us: u64 },
-    /// Asking all members whether they have held hints, after the wait at the gate.
+    /// Asking all members whether they held hints while the collector waited for messages to expire.
     HintsAfter,
-    /// Deleting the chunks of the batch.
+    /// Deleting the chunks of the dead bodies.
     Remove,
-    /// Deleting the tombstones of the batch on the other homes.
+    /// Deleting the collected tombstones on the other homes.
     Erase,
-    /// Deleting this node's tombstones, and all homes' garbage notes about the batch.
+    /// Deleting the collected tombstones on this node, and all homes' garbage rows of what was collected.
     Forget,
 }
 
@@ -115,12 +115,12 @@ pub(crate) struct CollectOp {
     stage: Stage,
     requests: GcRequests,
     due: DueTimes,
-    /// The key from which garbage notes are read next, or `None` once all notes below `end` have been read.
+    /// The key of the next garbage row to read, or `None` once all rows below `end` have been read.
     cursor: Option<Vec<u8>>,
     end: Vec<u8>,
     batch: GarbageBatch,
     gate: Gate,
-    /// Whether the wait at the gate is over, and this collection counts among those that are removing garbage.
+    /// Whether the gate's wait is over, so that this garbage collection is now deleting.
     has_left_gate: bool,
     /// How many bodies this collection has removed, and their bytes.
     removed: (u32, u64),
@@ -128,7 +128,7 @@ pub(crate) struct CollectOp {
 }
 
 impl CollectOp {
-    /// Begins the next collection of the collector's pass, or a new pass if one is due.
+    /// Starts collecting the next range of garbage rows, if it is time to.
     pub(crate) fn spawn_if_wanted(step: &mut GcStep<'_>) {
         let Some(from) = step.begin_collection() else { return };
         let op = Self {
@@ -150,7 +150,7 @@ impl CollectOp {
         step.spawned.push(Box::new(op));
     }
 
-    /// Runs the collection's present stage, if that stage reads rows or waits for a timer.
+    /// Continues a garbage collection whose present state reads rows or waits for a timer.
     fn work(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         let load = match &self.stage {
             Stage::Count => step.garbage().index().load_for_count(),
@@ -201,7 +201,7 @@ impl CollectOp {
         }
     }
 
-    /// Reads a page of garbage notes, and adds the due ones to the batch.
+    /// Reads a page of garbage rows, and adds those that are old enough to the batch to collect.
     fn scan(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         let from = self.cursor.take().unwrap_or_else(|| self.end.clone());
         let notes;
@@ -229,7 +229,7 @@ impl CollectOp {
                 .and_then(|absent| absent.replaced_sibling(step, &key, &place));
             let is_shut = self.has_left_gate && !self.gate.partitions().contains(&place.partition);
             if replaced.is_none() && (is_held || is_shut) {
-                // Skips to the next partition: where rule X1 does not apply, none of this one's notes can be collected.
+                // Hints block all garbage of this partition unless rule X1 applies, so skip to the next partition.
                 if absent.is_none() {
                     let next = self.cursor.take().zip(next_partition(&key));
                     self.cursor = next.map(|(next_page, next_partition)| next_page.max(next_partition));
@@ -257,7 +257,7 @@ impl CollectOp {
         self.read_on(step)
     }
 
-    /// How many more parts and tombstones this collection accepts.
+    /// How many more body parts and tombstones this garbage collection may take on.
     fn room(&self, step: &GcStep<'_>) -> usize {
         if self.has_left_gate {
             return usize::MAX;
@@ -270,7 +270,7 @@ impl CollectOp {
         parts_max.saturating_sub(self.gate.confirmed_count())
     }
 
-    /// Continues the collection with the next page of garbage notes, or else enters the gate or ends.
+    /// Reads the next page of garbage rows if more fit. Otherwise proceeds to the gate, or ends the collection.
     fn read_on(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         if self.cursor.is_some() && self.room(step) > 0 {
             self.stage = Stage::Scan;
@@ -282,13 +282,13 @@ impl CollectOp {
         }
     }
 
-    /// Enters a stage that reads rows. The stage runs on an immediate timer, in a step of its own.
+    /// Switches the garbage collection to a state that reads rows. An immediate timer runs it, as a separate event.
     fn read_next(&mut self, step: &GcStep<'_>, stage: Stage) -> Progress {
         self.stage = stage;
         Progress::Until(step.now().mono_us)
     }
 
-    /// Acts on the batch's garbage that no home needs: records it before the gate, and removes it after the gate.
+    /// Acts on garbage that no home needs: before the gate's wait it is only remembered, and afterwards deleted.
     fn use_batch(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         for (partition, bytes) in self.batch.drop_objected(step) {
             count_held_garbage(step, partition, bytes);
@@ -319,8 +319,8 @@ impl CollectOp {
 
     fn ask_for_hints(&mut self, step: &mut GcStep<'_>, stage: Stage) -> Result<Progress, Blocked> {
         let partitions: Vec<Partition> = if stage == Stage::Probe {
-            // The probe for hints only saves work, so it covers just this node's partitions. Safety does not depend on
-            // it: the gate asks about every partition in which it deletes.
+            // The early poll for hints only saves work, so it covers just this node's partitions. Safety does not
+            // depend on it: the gate asks about every partition in which garbage is deleted.
             let (layout, me, n_max) = (step.layout(), step.me(), step.buckets().n_max());
             let all = (0..layout.partition_count()).map(|number| Partition(number as u16));
             all.filter(|partition| layout.is_home(me, *partition, n_max)).collect()
@@ -335,13 +335,13 @@ impl CollectOp {
         self.ask(step, stage)
     }
 
-    /// Enters a stage of the collection, and sends the requests that were queued for it.
+    /// Switches the garbage collection to `stage`, and sends the queued requests.
     fn ask(&mut self, step: &mut GcStep<'_>, stage: Stage) -> Result<Progress, Blocked> {
         self.stage = stage;
         self.advance(step)
     }
 
-    /// Waits for the answers to the present stage's requests, or enters the next stage once all have arrived.
+    /// Waits for the members' answers, or moves the garbage collection to its next state once all have arrived.
     fn advance(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         if let Some(progress) = self.requests.advance(step)? {
             return Ok(progress);
@@ -376,7 +376,7 @@ impl CollectOp {
         }
     }
 
-    /// Begins the wait at the gate, and leaves the remaining garbage notes to the next collection.
+    /// Begins to wait for messages in flight to expire, and leaves unread garbage rows to the next collection.
     fn enter_gate(&mut self, step: &mut GcStep<'_>) -> Progress {
         let (from, to) = self.gate.close();
         step.gc.pass.next_from = self.cursor.replace(from);

@@ -29,7 +29,7 @@ fn photos() -> BucketSettings {
     }
 }
 
-/// Copies if k is 0.
+/// The edit that sets the code k+m, or plain copies if k is 0.
 fn set(bucket: Option<BucketId>, k: u8, m: u8) -> LayoutEdit {
     let choice = Code::new(k, m).into();
     LayoutEdit::Code { bucket, choice }
@@ -50,7 +50,7 @@ fn after(layout: &Layout, edit: LayoutEdit) -> Result<Layout, LayoutRefusal> {
     after_with(layout, edit, &facts_with(photos()))
 }
 
-/// 16 partitions on six hosts.
+/// A layout without erasure codes: 16 partitions on six hosts.
 fn copied() -> Layout {
     Layout::new((1..=6).map(member).collect(), 4)
 }
@@ -71,7 +71,7 @@ fn a_conversion_goes_in_steps_and_a_cancel_takes_back_only_those() {
         layout = layout.after_step(3).expect("a step");
         assert_eq!(coded_count(&layout), expected);
     }
-    // The running step turns back at once, because it may be unable to finish.
+    // The partitions being converted turn back at once, because they may be unable to finish.
     let cancelled = after(&layout, CancelConversion).expect("allowed");
     assert_eq!(coded_count(&cancelled), 3);
     assert!(cancelled.conversion().is_some_and(|conversion| conversion.is_cancelled));
@@ -167,7 +167,7 @@ fn checked_step(layout: Layout, (kind, id, k, m): (usize, u64, u8, u8)) -> Layou
         None => layout.after_step(id as usize),
     };
     let Some(next) = next else { return layout };
-    // The end of a step forgets the slots of a code that no partition has. The next step may begin that code anew.
+    // After a range of partitions is converted, unused codes lose their slots. The next range may assign new ones.
     let ends_step = kind >= edits.len() && !layout.is_joint();
     let held = (layout.codes.as_ref()).map(Codes::holding_codes);
     let is_kept = |code: &Code| !ends_step || held.as_ref().is_some_and(|held| held.contains(code));

@@ -157,7 +157,7 @@ fn auto_chooses_by_room() {
     assert_eq!(machine(&[10, 300, 300, 300]).auto_code(3, 2), None);
 }
 
-/// Rule T5: the absent half may have learnt alone that the layout has settled, and have written to its new homes.
+/// Rule T5: the absent half of the disks may have finished the layout change alone, and written to the new homes.
 #[test]
 fn a_half_does_not_read_after_a_vote_that_moves_homes_to_the_absent_disks() {
     let joint = after(&machine(&[100; 8]), LayoutEdit::Drain(NodeId(8)), &[]).expect("allowed");

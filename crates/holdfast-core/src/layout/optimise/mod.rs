@@ -112,8 +112,8 @@ fn first_ranks(topology: &Topology, partitions_count: u32, random: &mut SeededRa
     members
 }
 
-/// Groups the ranks of a zone's cycles into *tiers*, by how often the zone's hosts were used at earlier ranks. No host
-/// is used twice within a tier.
+/// Groups a zone's ranks in the preference lists into *tiers*, by how often the zone's hosts were used at earlier
+/// ranks. No host is used twice within a tier.
 fn host_tiers(topology: &Topology, cycles: &[ZoneCycle], zone: usize) -> Vec<(usize, u8)> {
     let mut tiers: Vec<(usize, u8)> = Vec::new();
     for cycle in cycles.iter().filter(|cycle| cycle.zones.contains(&zone)) {

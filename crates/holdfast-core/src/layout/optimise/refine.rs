@@ -26,11 +26,11 @@ struct Miss {
     under: u16,
 }
 
-/// A node of the breadth-first search: a missed quota to which the one being corrected can be shifted.
+/// A node of the search that balances preference lists: an imbalance into which the first one can be turned.
 #[derive(Clone, Copy)]
 struct Reached {
     miss: Miss,
-    /// The index of the preceding search node, and the preference list that must change to get from there to here.
+    /// The index of the parent node in the breadth-first search, and the preference list whose change leads here.
     from: Option<(usize, usize)>,
 }
 
@@ -39,7 +39,7 @@ struct Reached {
 struct Change {
     list: usize,
     miss: Miss,
-    /// The quota that is missed after this change, or `None` if the change leaves none.
+    /// The imbalance that remains after this change of a preference list, if any.
     next: Option<Miss>,
 }
 
@@ -65,13 +65,13 @@ fn misses(excess: &[[i32; RANKS_MAX]]) -> Vec<Miss> {
     misses
 }
 
-/// Adds a missed quota to `excess`, or subtracts it if `amount` is negative.
+/// Adds an imbalance of the preference lists to the counts in `excess`, or subtracts it if `amount` is negative.
 fn count(excess: &mut [[i32; RANKS_MAX]], miss: Miss, amount: i32) {
     excess[usize::from(miss.over)][miss.rank] += amount;
     excess[usize::from(miss.under)][miss.rank] -= amount;
 }
 
-/// Tries to correct one missed quota. Returns whether that succeeded, at least in part.
+/// Tries to correct one imbalance of the preference lists. Returns whether that succeeded, at least in part.
 fn refine_one(hands: &mut [Hand], excess: &mut [[i32; RANKS_MAX]], miss: Miss, visits_left: &mut usize) -> bool {
     count(excess, miss, -1);
     let path = find_path(hands, excess, miss, visits_left);
@@ -121,7 +121,7 @@ fn find_path(hands: &[Hand], excess: &[[i32; RANKS_MAX]], miss: Miss, visits_lef
     None
 }
 
-/// The list changes on the search path to node `at`, followed by the final correction in the list `end`, if any.
+/// The changes of preference lists that lead to search node `at`, and then the final one in the list `end`, if any.
 fn path_to(reached: &[Reached], mut at: usize, end: Option<usize>) -> Vec<Change> {
     let mut path = Vec::new();
     if let Some(list) = end {
@@ -138,7 +138,7 @@ fn path_to(reached: &[Reached], mut at: usize, end: Option<usize>) -> Vec<Change
     path
 }
 
-/// Applies all list changes of a path, or none. If a list occurs twice, its first change may rule out the second.
+/// Applies a chain of changes to preference lists, all or none. Two changes of the same list may conflict.
 fn apply_path(hands: &mut [Hand], path: &[Change]) -> bool {
     let before: Vec<Hand> = path.iter().map(|change| hands[change.list]).collect();
     for (done, change) in path.iter().enumerate() {

@@ -127,8 +127,8 @@ const fn key(first: u16, second: u16, third: u16, member: u16) -> u64 {
     (first as u64) << 48 | (second as u64) << 32 | (third as u64) << 16 | member as u64
 }
 
-/// Sorts the members by their sort keys, and gives each a new one. The closure `key` gets the member, its position
-/// among those whose keys have the same first part, and the second part of its key.
+/// Sorts members by their packed sort keys, and replaces each key by `key(member, index, second)`. `index` counts among
+/// the members whose keys have the same first field, and `second` is the key's second field.
 fn number(rest: &mut [u64], key: impl Fn(u16, u16, u16) -> u64) {
     rest.sort_unstable();
     let mut group = None;

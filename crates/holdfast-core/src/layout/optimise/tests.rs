@@ -279,7 +279,7 @@ fn assert_spread(members: &[Member], list: &[u16]) {
         if used.len() != n.min(sizes.len()) {
             panic!("first {n} of {list:?} span {} zones", used.len());
         }
-        // No zone has two turns more than another one that could have had more.
+        // No zone has two members more than another zone that has members left.
         let total = |hosts: &BTreeMap<&String, usize>| hosts.values().sum::<usize>();
         let most = used.values().map(total).max().unwrap_or(0);
         for (zone, hosts) in &sizes {

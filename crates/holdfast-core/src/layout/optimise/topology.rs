@@ -25,11 +25,11 @@ pub(crate) struct Topology {
 /// A run of ranks in which each of some zones gets one more member. All preference lists use the same ranks for a
 /// cycle, but order its zones differently.
 pub(crate) struct ZoneCycle {
-    /// The cycle's ranks, from 0. The last cycle may be cut short, and then has fewer ranks than zones.
+    /// The positions in a preference list that these zones share, from 0. The last cycle may have fewer than zones.
     pub(super) ranks: Range<usize>,
-    /// The zones that take part in the cycle, ascending.
+    /// The zones that each get one more member of a preference list in this cycle, ascending.
     pub(super) zones: Vec<usize>,
-    /// How many members each of the cycle's zones has at earlier ranks.
+    /// How many members each of these zones already has earlier in a preference list.
     pub(super) visit: usize,
 }
 

@@ -63,7 +63,7 @@ const CHUNK_WAIT_MS: u64 = 5_000;
 /// After this many handover scans without progress, this node also sends the chunks that another home should send.
 const STALLED_WALKS_MAX: u32 = 4;
 
-/// A row or chunk that the handover offers to its homes.
+/// A row or chunk that this node moves after a layout change, and which of its homes already hold it.
 struct Offer {
     key: Vec<u8>,
     digest: Digest,
@@ -113,7 +113,7 @@ enum PageTask {
     PlanSends,
     /// Asking a home for a turn under its throttle, with the size of the chunk that is sent next.
     AskForTurn(NodeId, u64),
-    /// Sending a home the row or chunk with this index in `offers`.
+    /// Sending a new home a row or chunk that it lacks, given by its index in `offers`.
     Send(NodeId, usize),
     Drop,
 }
@@ -121,12 +121,12 @@ enum PageTask {
 /// The state of one scan of the disk during a handover.
 #[derive(Default)]
 struct Walk {
-    /// The scan's index into [`WALK`], and the next key in that space, which is `None` once the space is finished.
+    /// The keyspace being handed over, as an index into [`WALK`], and its next key, or `None` once it is finished.
     at: usize,
     from: Option<Vec<u8>>,
-    /// The scan's cursor for chunks, which has a position in each partition instead of one key.
+    /// The handover's cursor over chunks, which has a position in each partition instead of one key.
     chunks: ChunkWalk,
-    /// The number of rows and chunks that this scan could not hand over, so that another scan must follow.
+    /// The number of rows and chunks that this disk scan could not move to their homes. If any, another scan follows.
     left: u64,
     unsent_bytes: u64,
     has_sent: bool,
@@ -139,7 +139,7 @@ struct Walk {
 pub(super) struct HandoverOp {
     id: OpId,
     walk: Walk,
-    /// How many rows and chunks the previous scan has left. `None` in the first, which only counts the chunks' bytes.
+    /// How many rows and chunks the previous scan could not hand over. `None` in the first scan, which only measures.
     left_before: Option<u64>,
     stalled_walks: u32,
     /// The number of consecutive handover scans that have sent nothing.
@@ -223,7 +223,7 @@ impl HandoverOp {
         } else {
             0
         };
-        // A scan that sent nothing is followed by a sleep of its own duration, or a multiple of it when stalled.
+        // If a handover scan sent nothing, sleep for as long as it took, or a multiple of that when stalled.
         let (waiting_us, idle_walks) = if walk.has_sent || left_before.is_none() {
             (0, 0)
         } else {

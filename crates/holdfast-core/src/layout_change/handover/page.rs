@@ -55,7 +55,7 @@ impl HandoverOp {
         self.wait_until(step.now().after_ms(1))
     }
 
-    /// The rows that [`Self::next_page`] reads. Hints are redirected at once, and rows wait for their homes' answers.
+    /// The rows to prefetch for [`Self::next_page`]. For hints these include the rows that redirecting them changes.
     pub(super) fn load_for_page(&self, step: &LayoutStep<'_>, from: &[u8]) -> Load {
         let ComparisonSubject::Rows(space) = self.what() else {
             return self.walk.chunks.load(step.replica());
@@ -155,7 +155,7 @@ impl HandoverOp {
         self.wait_until(step.now().mono_us)
     }
 
-    /// Adds a row or chunk to the page's offers. Without `homes` its bucket is unknown, and it waits for the next scan.
+    /// Queues a row or chunk for handover to `homes`. If they are unknown, it waits for the next scan.
     fn offer(&mut self, step: &LayoutStep<'_>, homes: Option<&[NodeId]>, (key, digest): (Vec<u8>, Digest), bytes: u64) {
         let Some(homes) = homes else {
             self.walk.left += 1;

@@ -90,7 +90,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// A tally that needs `needed` answers of the given homes, or all of them if there are fewer (rule B2).
+    /// A quorum counter that needs `needed` answers of the given homes, or all if there are fewer (rule B2).
     #[must_use]
     pub fn new(homes: impl IntoIterator<Item = NodeId>, needed: usize) -> Self {
         let seats: Vec<_> = homes
@@ -114,7 +114,7 @@ impl Tally {
         }
     }
 
-    /// A tally that needs a quorum of both the old and the new homes. Homes in neither set are asked, but do not count.
+    /// A quorum counter for a layout change, which needs both the old and the new homes. Other homes do not count.
     pub(crate) fn joint(homes: impl IntoIterator<Item = NodeId>, sets: [(&[NodeId], usize); 2]) -> Self {
         let mut tally = Self::new(homes, 1);
         tally.needed = sets.map(|(set, needed)| needed.max(1).min(set.len()));
@@ -124,7 +124,7 @@ impl Tally {
         tally
     }
 
-    /// A copy of the tally in which each set of homes needs at least `answers` answers, or all if it has fewer homes.
+    /// A copy of this quorum counter in which old and new homes each need at least `answers`, or all if they are fewer.
     pub(crate) fn needing(&self, answers: usize) -> Self {
         Self {
             needed: [0, 1].map(|set| self.needed[set].max(answers.min(self.seats_of(set).count()))),
@@ -150,7 +150,7 @@ impl Tally {
         self
     }
 
-    /// A copy of the tally with the same homes, but without their answers and stand-ins.
+    /// A fresh quorum counter for the same homes, without their answers and stand-ins.
     #[must_use]
     pub fn anew(&self) -> Self {
         let mut tally = self.clone();
@@ -243,7 +243,7 @@ impl Tally {
         with.map(|seat| seat.home)
     }
 
-    /// Homes whose stand-in has this vote, each with the stand-in.
+    /// The stand-ins that have given this answer, as pairs of home and stand-in.
     pub fn stand_ins(&self, vote: Vote) -> impl Iterator<Item = (NodeId, NodeId)> + '_ {
         let seats = self.seats.iter();
         seats.filter_map(move |seat| Some((seat.home, seat.stand_in.filter(|(_, own)| *own == vote)?.0)))
@@ -261,7 +261,7 @@ impl Tally {
         asked
     }
 
-    /// Homes with this vote that have no stand-in.
+    /// The homes that have given this answer and have no stand-in.
     #[must_use]
     pub fn vacant(&self, vote: Vote) -> Vec<NodeId> {
         self.with(vote).filter(|home| !self.has_stand_in(*home)).collect()
@@ -272,7 +272,7 @@ impl Tally {
         seats.any(|seat| seat.home == home && matches!(seat.stand_in, Some((_, Vote::Asked | Vote::Yes))))
     }
 
-    /// All homes of the tally, in order of preference.
+    /// All homes of the request, in order of preference.
     pub fn homes(&self) -> impl ExactSizeIterator<Item = NodeId> + '_ {
         self.seats.iter().map(|seat| seat.home)
     }
@@ -281,7 +281,7 @@ impl Tally {
         self.seats.iter().filter(move |seat| seat.sets[set])
     }
 
-    /// Whether `is_short` holds for the old or the new set of homes, among the sets that contain this home.
+    /// Whether `is_short` holds for a set of homes that contains `home`: 0 for the old homes, 1 for the new ones.
     fn any_set_of(&self, home: NodeId, is_short: impl Fn(usize) -> bool) -> bool {
         (0..2).any(|set| self.seats_of(set).any(|seat| seat.home == home) && is_short(set))
     }
@@ -306,8 +306,8 @@ impl Tally {
         (0..2).all(|set| self.seats_of(set).filter(|seat| seat.vote == Vote::Yes).count() >= self.needed[set])
     }
 
-    /// The quorum's state for a read. A stand-in that one set of homes needs counts in the other set too, but must not
-    /// keep that set from waiting for the answer of a home (rule Q3).
+    /// Whether a read's quorum is met. During a layout change a stand-in counts for both old and new homes, but each
+    /// set still waits for the pending answers of its own homes (rule Q3).
     pub(crate) fn verdict_homes_first(&self) -> QuorumState {
         let count = |set, vote| self.seats_of(set).filter(|seat| seat.vote == vote).count();
         match self.verdict() {
@@ -325,7 +325,7 @@ impl Tally {
         (0..2).all(|set| self.needed[set] == 0 || self.seats_of(set).any(|seat| seat.vote == vote))
     }
 
-    /// The votes that satisfy `counts`, as [`Self::needed`] minus the shortfall of the set of homes that lags.
+    /// How many answers satisfy `counts`. During a layout change: [`Self::needed`] minus the larger shortfall.
     fn filled(&self, counts: impl Fn(Vote) -> bool) -> usize {
         let sets = (0..2).filter(|set| self.needed[*set] > 0);
         sets.map(|set| self.filled_in(set, &counts) + self.needed() - self.needed[set])

@@ -1,10 +1,10 @@
-//! Counts the answers of a tally by host, where members are disks (rule K6), and by zone (rule Z2).
+//! Counts a quorum's answers by host, where members are disks (rule K6), and by zone (rule Z2).
 //!
-//! Stand-ins must not put the copies on fewer hosts than the homes alone could. So a quorum of homes
-//! always has enough hosts, and a single machine works with any of its disks. Zones are counted alike, up to two.
+//! Stand-ins must not put the copies on fewer hosts than the homes alone could. So a quorum of homes always has enough
+//! hosts, and a single machine works with any of its disks. Zones are counted alike, up to two.
 //!
-//! **Invariant**: a stand-in occupies its own host and that of its home, and counts only if no counted copy
-//! occupies either. Its copy moves to the home later, so a handoff could otherwise bring two counted copies together.
+//! **Invariant**: a stand-in occupies its own host and that of its home, and counts only if no counted copy occupies
+//! either. Its copy moves to the home later, so a handoff could otherwise bring two counted copies together.
 //!
 //! **Weak**: stand-ins are counted greedily, so a rare arrangement counts for fewer hosts than it could.
 
@@ -54,7 +54,7 @@ impl Tally {
         self
     }
 
-    /// Sets the tally's zone rule. Only writes have one, because any zone may answer a read.
+    /// Sets whether the quorum must span two zones. Only writes do so, because any zone may answer a read.
     pub(crate) const fn with_zone_rule(mut self, zone_rule: ZoneRule) -> Self {
         self.zone_rule = zone_rule;
         self
@@ -74,7 +74,7 @@ impl Tally {
         }
     }
 
-    /// The fewest hosts or zones in which a quorum of a set's homes can lie, up to the tally's limit.
+    /// How many hosts or zones a quorum must span: the fewest in which a quorum of homes can lie, up to a limit.
     fn places_needed(&self, domain: FailureDomain, set: usize) -> usize {
         let place_of = |seat: &Seat| seat.places[domain as usize][0];
         if self.seats.iter().all(|seat| place_of(seat) == 0) {
@@ -93,7 +93,7 @@ impl Tally {
         needed.min([self.hosts_max, ZONES_MAX][domain as usize])
     }
 
-    /// The copies in a set of homes whose votes satisfy `counts`, and that occupy different hosts or zones.
+    /// The copies that count for a quorum: their nodes' answers satisfy `counts`, and they share no host or zone.
     fn counted_copies(
         &self,
         (domain, set): (FailureDomain, usize),
@@ -173,8 +173,8 @@ impl Tally {
         })
     }
 
-    /// A node on each host or in each zone that the other copies occupy, once for each set that contains this home.
-    /// `None` if one host or zone is enough, so that it does not matter where the home's stand-in is.
+    /// The hosts or zones that a stand-in for `home` should avoid, each given by a node of another copy. They repeat if
+    /// `home` is both an old and a new home. `None` if one host or zone is enough for the quorum.
     pub(crate) fn occupied_beside(&self, domain: FailureDomain, home: NodeId) -> Option<Vec<NodeId>> {
         let mut occupied = None;
         for set in 0..2 {

@@ -13,7 +13,7 @@ use crate::wire::format::limit::{ETAG_BYTES_MAX, HEADER_BYTES_MAX};
 /// The reserved bytes of a sibling's content: storage class `replicate`, chunk code (k, m) = (0, 0), no encryption.
 const ROOM: [u8; 4] = [0; 4];
 
-/// What each byte of [`ROOM`] means.
+/// The names of the reserved bytes in a sibling's encoding, [`ROOM`].
 const ROOM_NAMES: [&str; 4] = [
     "storage class",
     "data chunks of the chunk code",

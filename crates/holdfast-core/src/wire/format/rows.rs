@@ -32,7 +32,7 @@ pub struct UploadRow {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartRow {
-    /// Orders two attempts at a part: the one with the higher stamp is newer. Concurrent attempts may tie.
+    /// Orders two uploads of the same part number: the higher value is newer. Concurrent uploads may tie.
     pub stamp: (Tick, ActorId),
     pub part: UploadPart,
 }
