@@ -1,5 +1,5 @@
 //! Decides when a damaged chunk on this node's disk is repaired, and reports the outcome. Scrubs find
-//! such chunks, and so do reads (rule Q3). `bodies/repair.rs` does the work.
+//! such chunks, and so do reads (rule Q3). `bodies/make.rs` does the work.
 //!
 //! **Invariants.** A chunk has one repair at a time, and few chunks are repaired at once, because
 //! each repair holds a body (promise P8). A failed repair is not repeated for a while. Otherwise
@@ -14,19 +14,19 @@ use alloc::vec::Vec;
 
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::placement::chunk_partition;
-use crate::bodies::repair::{ChunkRepair, RepairOutcome};
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Piece, PieceId, PieceRange};
+use crate::types::event::ClusterEvent;
 use crate::types::ids::{ChunkId, NodeId};
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
-use crate::types::storage::{ChunkHeader, ChunkWriteError};
-use crate::wire::message::{Message, OpId};
+use crate::types::storage::ChunkHeader;
+use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
-use crate::wire::piece_message::PieceRequest;
+use crate::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest, WantedPiece};
 
 /// The most chunk repairs in flight. Further damaged chunks wait until a later read finds their damage again.
 const CHUNK_REPAIRS_MAX: usize = 4;
@@ -37,6 +37,10 @@ const RETRY_MS: u64 = 300_000;
 
 /// The shorter retry delay after a transient failure: an unreachable node or an I/O error. In milliseconds.
 const RETRY_AWAY_MS: u64 = 30_000;
+
+/// A repair repeats its request after this long, in milliseconds. Even a request to this node itself is dropped if the
+/// layout changes or its rows cannot be loaded.
+const ASK_AGAIN_MS: u64 = 5_000;
 
 /// The most chunks for which the time of the next repair attempt is remembered.
 const RETRY_TIMES_MAX: usize = 1_024;
@@ -107,14 +111,18 @@ pub(super) fn has_other_home(step: &AntiEntropyStep<'_>, header: &ChunkHeader) -
         .any(|home| home != step.me())
 }
 
-pub(crate) struct ChunkRepairOp(ChunkRepair);
+/// Has this node make a damaged piece again, and records the outcome. Copies and fragments share that path (rule E5).
+pub(crate) struct ChunkRepairOp {
+    id: OpId,
+    header: ChunkHeader,
+    piece: Piece,
+}
 
 impl ChunkRepairOp {
     /// Begins to repair a piece of this disk, unless a repair is running or has failed lately. Until the piece is
     /// repaired, this node does not confirm it, and the disk counts as damaged (rules E6, R5).
     pub(crate) fn spawn(step: &mut AntiEntropyStep<'_>, id: PieceId) {
-        let is_recorded = step.layout().has_codes() || !step.is_planted(Planted::DamagedCopyConfirmed);
-        if is_recorded && !step.chunks_mut().pieces_mut().note_damaged(id) {
+        if !step.is_planted(Planted::DamagedCopyConfirmed) && !step.chunks_mut().pieces_mut().note_damaged(id) {
             step.anti_entropy.damage.note_overflow();
         }
         let (now_us, not_before_us) = (step.now().mono_us, step.now().after_ms(RETRY_MS));
@@ -191,24 +199,21 @@ impl ChunkRepairOp {
 
     fn spawn_for(step: &mut AntiEntropyStep<'_>, header: ChunkHeader, piece: Piece) {
         step.anti_entropy.repair.chunk_repair_begun(header.id);
-        let repair = ChunkRepair::new(step.replica_mut(), header, piece);
-        step.spawned.push(Box::new(Self(repair)));
+        let id = step.new_op();
+        step.spawned.push(Box::new(Self { id, header, piece }));
     }
 
-    /// Records the outcome of the chunk's repair, if it has ended.
-    fn report(&self, step: &mut AntiEntropyStep<'_>, progress: Progress) -> Progress {
-        if progress != Progress::Done {
-            return progress;
-        }
-        let (header, outcome) = (self.0.header(), self.0.outcome());
+    fn finish(&self, step: &mut AntiEntropyStep<'_>, outcome: MakeOutcome) -> Progress {
+        let header = &self.header;
         invariant!(
             step,
             step.anti_entropy.chunk_repairs.in_flight.contains(&header.id)
                 && step.anti_entropy.chunk_repairs.in_flight.len() <= CHUNK_REPAIRS_MAX,
             "promise P8: a chunk has one repair at a time, and few chunks have one"
         );
-        let is_repaired = outcome == RepairOutcome::Repaired;
-        if outcome == RepairOutcome::Interrupted {
+        let is_repaired = matches!(outcome, MakeOutcome::Confirmed(_) | MakeOutcome::Unconfirmed);
+        // A source was down or busy, or a disk had an I/O error, so a retry may soon succeed.
+        if let MakeOutcome::Refused(Refusal::Overloaded | Refusal::Absent | Refusal::Io) = outcome {
             let not_before_us = step.now().after_ms(RETRY_AWAY_MS);
             step.anti_entropy.chunk_repairs.end_incomplete(header.id, not_before_us);
         } else {
@@ -217,6 +222,8 @@ impl ChunkRepairOp {
         step.anti_entropy.chunks_repaired += u64::from(is_repaired);
         step.anti_entropy.repair.chunk_repair_ended(header, is_repaired);
         if is_repaired {
+            let of = header.owner.clone();
+            step.tell(ClusterEvent::Mended { of });
             Self::retry_damaged(step);
         }
         Progress::Done
@@ -225,7 +232,7 @@ impl ChunkRepairOp {
 
 impl Operation<AntiEntropyLayer> for ChunkRepairOp {
     fn id(&self) -> OpId {
-        self.0.id()
+        self.id
     }
 
     fn disk_class(&self) -> DiskClass {
@@ -233,28 +240,27 @@ impl Operation<AntiEntropyLayer> for ChunkRepairOp {
     }
 
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        let progress = self.0.start(step.replica_mut());
-        self.report(step, progress)
+        self.timer(step)
     }
 
-    fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
-        let progress = self.0.reply(step.replica_mut(), from, message);
-        self.report(step, progress)
+    fn reply(&mut self, step: &mut AntiEntropyStep<'_>, _: NodeId, message: Message) -> Progress {
+        if let Message::PieceReply { reply, .. } = message
+            && let PieceReply::Made(_, outcome) = *reply
+            && outcome != MakeOutcome::Pending
+        {
+            return self.finish(step, outcome);
+        }
+        Progress::Until(step.now().after_ms(ASK_AGAIN_MS))
     }
 
     fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        let progress = self.0.timer(step.replica_mut());
-        self.report(step, progress)
+        let wanted = WantedPiece::of(&self.header, self.piece);
+        step.ask_about_piece(step.me(), self.id, PieceRequest::Remake(wanted));
+        Progress::Until(step.now().after_ms(ASK_AGAIN_MS))
     }
 
-    fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, node: NodeId) -> Progress {
-        let progress = self.0.peer_down(step.replica_mut(), node);
-        self.report(step, progress)
-    }
-
-    fn own_chunk_written(&mut self, step: &mut AntiEntropyStep<'_>, result: Result<(), ChunkWriteError>) -> Progress {
-        let progress = self.0.own_chunk_written(step.replica_mut(), result);
-        self.report(step, progress)
+    fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, _: NodeId) -> Progress {
+        Progress::Until(step.now().after_ms(ASK_AGAIN_MS))
     }
 }
 

@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 
 use crate::bodies::piece_handover::{CHUNKS_MAX, is_plain_copy};
 use crate::bodies::placement::Placement;
-use crate::layout::{Layout, LayoutStamp};
+use crate::layout::Layout;
 use crate::replica::chunks::keys::chunk_key;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
-use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
+use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::random::SeededRandom;
 use crate::types::storage::StoredChunk;
 use crate::wire::load::Load;
@@ -143,7 +143,7 @@ impl<'a> ChunkPage<'a> {
 /// Whether a piece of an earlier layout may still be on its way to this disk (rule E8).
 fn may_still_arrive(step: &ReplicaStep<'_>, partition: Partition) -> bool {
     !step.layout().is_serving(step.me()) && step.chunks().are_changing(partition)
-        || step.layout().has_codes() && step.chunks().awaits_earlier_write(partition)
+        || step.chunks().awaits_earlier_write(partition)
 }
 
 /// Whether another member is to send a chunk to the homes that lack it. The sender is the first home that holds the
@@ -154,16 +154,4 @@ pub(crate) fn has_other_sender(step: &ReplicaStep<'_>, homes: &[(NodeId, Option<
     homes.iter().find(may_hold).is_some_and(|(first, _)| {
         *first != step.me() && (!step.layout().is_joint() || step.layout().voters().any(|old| old == *first))
     })
-}
-
-/// Restarts the handover if a chunk arrives on this disk although it is no longer a home, because the handover may have
-/// passed that chunk already. A cluster with erasure codes uses the worklist of `strays.rs` instead.
-pub(crate) fn hand_over_if_stray(step: &mut ReplicaStep<'_>, partition: Partition, bucket: BucketId) {
-    let layout = step.layout();
-    if layout.stamp() != LayoutStamp::FOUNDING
-        && !layout.has_codes()
-        && !Placement::of_partition(layout, partition, step.buckets().copies_of(bucket)).is_home(step.me())
-    {
-        step.layouts_mut().hand_over_chunks_again();
-    }
 }

@@ -22,7 +22,9 @@ use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::coding::{CodingResult, CodingTask};
 use crate::types::disk_class::DiskClass;
-use crate::types::erasure::{Checksums, ChecksumsDigest, Piece, PieceBody, PieceChecksums, PieceId, Stripe};
+use crate::types::erasure::{
+    Checksums, ChecksumsDigest, Piece, PieceBody, PieceChecksums, PieceId, PieceRange, Stripe,
+};
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
@@ -160,9 +162,15 @@ fn is_probably_lost(step: &ReplicaStep<'_>, id: PieceId) -> bool {
             && layout.with_role(MemberRole::Leaving).is_empty()
 }
 
-/// The known sources for making a piece. A rebuild also assumes that the other homes have their fragments, and surveys
-/// all members only if they do not.
-fn known_sources(step: &ReplicaStep<'_>, MakeRequest { wanted, held, .. }: &MakeRequest) -> Vec<Source> {
+/// The pieces that are known to exist. A rebuild, or the repair of a damaged copy, also assumes that the other homes have
+/// their pieces, and surveys all members only if they do not.
+fn known_sources(step: &ReplicaStep<'_>, request: &MakeRequest) -> Vec<Source> {
+    let MakeRequest {
+        wanted,
+        held,
+        is_urgent,
+        ..
+    } = request;
     let source = |&(node, stored): &(NodeId, StoredPiece)| Source {
         node,
         piece: stored.piece,
@@ -170,7 +178,7 @@ fn known_sources(step: &ReplicaStep<'_>, MakeRequest { wanted, held, .. }: &Make
     };
     let mut sources: Vec<Source> = held.iter().map(source).collect();
     let placement = Placement::in_bucket(step.buckets(), wanted.id.partition, wanted.bucket, wanted.chunk_length);
-    if let Some(placement) = placement.filter(|placement| placement.code().is_some())
+    if let Some(placement) = placement.filter(|placement| placement.code().is_some() || *is_urgent)
         && is_probably_lost(step, wanted.id)
         && sources
             .iter()
@@ -356,7 +364,13 @@ impl MakePieceOp {
     }
 
     fn fail(&self, step: &mut ReplicaStep<'_>, refusal: Refusal) -> Progress {
-        step.chunks_mut().pieces_mut().note_unmade(self.wanted.id);
+        let id = self.wanted.id;
+        step.chunks_mut().pieces_mut().note_unmade(id);
+        // A piece that only had an I/O error may be sound, and may be the only one that can complete its stripe.
+        if step.chunks().pieces().is_doubted(id) && !step.chunks().is_reading(id) {
+            step.chunks_mut()
+                .read_piece(ChunkWaiter::Own(self.id), PieceRange::whole(id));
+        }
         self.finish(step, MakeOutcome::Refused(refusal))
     }
 

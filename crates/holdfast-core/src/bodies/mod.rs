@@ -6,11 +6,11 @@
 //! | job | copies | coded chunks |
 //! |---|---|---|
 //! | serve clients | `write.rs`, `read.rs` | `stripe_write.rs`, `stripe_read.rs`, `gather` |
-//! | give a home its piece | `push.rs`, `hints.rs` | `make.rs`, `piece_handover`, `strays.rs` |
+//! | give a home the piece that it lacks | `push.rs`, `hints.rs` | `piece_handover` |
 //! | answer members | `write.rs` | `serve.rs` |
 //!
-//! For both, `hedge.rs` says when a read asks another member,
-//! `repair.rs` replaces a damaged piece, `compare.rs` lists chunks for anti-entropy, `handover.rs`
+//! For both, `make.rs` repairs a damaged piece, `strays.rs` moves pieces that have reached the wrong disk,
+//! `hedge.rs` says when a read asks another member, `compare.rs` lists chunks for anti-entropy, `handover.rs`
 //! follows a change of the layout, and `remove.rs` deletes garbage.
 //!
 //! The replica below only stores what it is given. The layers above run the scans and timers of
@@ -27,7 +27,6 @@ pub mod placement;
 pub(crate) mod push;
 pub(crate) mod read;
 pub(crate) mod remove;
-pub(crate) mod repair;
 pub(crate) mod serve;
 pub(crate) mod strays;
 pub(crate) mod stripe_read;

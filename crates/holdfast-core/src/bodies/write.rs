@@ -214,7 +214,7 @@ impl WriteChunkOp {
             let (waiter, header, body) = (ChunkWaiter::Own(self.id), self.header.clone(), self.body.clone());
             if owes.is_empty() {
                 self.owed = note_if_stray(step, &header, Piece::Copy);
-                step.chunks_mut().write_as_home(waiter, header, body);
+                step.chunks_mut().write(waiter, header, body);
             } else if let Ok(owed) = step
                 .hints_mut()
                 .owe_chunk(&chunk_key(header.partition, header.id), &owes)
@@ -513,7 +513,7 @@ pub(crate) fn serve_chunk_write(
         refusal
     } else if stands_for.is_empty() {
         let waiter = ChunkWaiter::Member(from, op, note_if_stray(step, &header, Piece::Copy));
-        return step.chunks_mut().write_as_home(waiter, header, body);
+        return step.chunks_mut().write(waiter, header, body);
     } else {
         match step
             .hints_mut()

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use super::NodeDispatch;
 use crate::anti_entropy::chunk_repair::ChunkRepairOp;
 use crate::anti_entropy::compare::answer::{load_for_answer, serve_compare};
-use crate::bodies::handover::hand_over_if_stray;
 use crate::bodies::remove::{load_for_removal, serve_removal};
 use crate::bodies::serve::{load_for_piece, serve_piece};
 use crate::bodies::write::serve_chunk_write;
@@ -266,9 +265,7 @@ impl NodeDispatch<'_> {
                 .gc_mut()
                 .sweep_later(partition, id, deadline_ms);
         }
-        if let Some((partition, bucket)) = self.step.chunks_mut().finish_change(token, result.is_ok()) {
-            hand_over_if_stray(self.step.replica_mut(), partition, bucket);
-        }
+        self.step.chunks_mut().finish_change(token, result.is_ok());
         match self.step.chunks_mut().take_waiter(token) {
             Some(ChunkWaiter::Own(op)) => {
                 self.wake(op, OperationEvent::OwnChunkWritten(result));

@@ -211,7 +211,7 @@ impl NodeDispatch<'_> {
         let layout = self.step.layout();
         self.step.emit(Effect::LayoutChanged(self.step.config().layout.clone()));
         self.step.layouts_mut().begin(before);
-        self.step.chunks_mut().forget_layout();
+        self.step.chunks_mut().pieces_mut().forget_layout();
         let io = self.step.io_mut();
         io.membership.set_members(io.clock, before, layout, io.effects);
         self.notify_layout_changed();

@@ -85,12 +85,6 @@ impl LayoutState {
             next_turn_us: 0,
         })
     }
-
-    fn hand_over_again(&mut self, from: HandoverStage, batch: &mut Batch) {
-        self.handover = self.handover.min(from);
-        self.strays_written += 1;
-        batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
-    }
 }
 
 impl LayoutState {
@@ -228,15 +222,10 @@ impl Layouts<'_> {
     /// Restarts the handover of rows if this node writes a row although a layout change has made it a former home.
     pub(super) fn note_if_stray(&mut self, place: &Place, batch: &mut Batch) {
         if self.layout().stamp() != LayoutStamp::FOUNDING && !self.buckets().is_home_of(self.me(), place) {
-            self.state.hand_over_again(HandoverStage::Rows, batch);
+            self.state.handover = self.state.handover.min(HandoverStage::Rows);
+            self.state.strays_written += 1;
+            batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
         }
-    }
-
-    /// Makes the handover walk through the chunks again, also after a restart.
-    pub(crate) fn hand_over_chunks_again(&mut self) {
-        let mut batch = Batch::default();
-        self.state.hand_over_again(HandoverStage::Chunks, &mut batch);
-        self.disk.write_vote(batch);
     }
 
     /// Books a chunk's turn under this node's throttle, and returns how long its sender must wait, in microseconds. All

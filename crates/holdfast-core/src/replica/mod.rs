@@ -98,7 +98,7 @@ impl Replica {
             acceptor: AcceptorIndex::read(storage)?,
             layouts: LayoutState::read(config.layout.stamp(), storage)?,
             fingerprints: FingerprintIndex::unread(config.fingerprint_key),
-            chunks: ChunkWork::read(&config.layout, storage),
+            chunks: ChunkWork::read(storage),
             rows: RowCache::default(),
             loads: Loads::default(),
             checks: SelfChecks::default(),

@@ -166,7 +166,12 @@ impl ClusterHealth<'_> {
         let most = reports.iter().map(|report| report.strays).max()?;
         let stay_s = reports.iter().map(|report| report.stay_s).max()?;
         let chunks = counted(most, "chunk", "chunks");
-        let text = format!("Extra copies of at least {chunks} wait on {names} until their fragments are in place");
+        let awaited = if self.layout.has_codes() {
+            "fragments are in place"
+        } else {
+            "homes have them"
+        };
+        let text = format!("Extra copies of at least {chunks} wait on {names} until their {awaited}");
         Some(if stay_s < STAY_AFTER_S {
             FindingKind::Strays.says(format!("{text}."))
         } else {

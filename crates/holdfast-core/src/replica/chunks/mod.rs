@@ -15,7 +15,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::layout::{Layout, LayoutStamp};
+use crate::layout::LayoutStamp;
 use crate::replica::buckets::Buckets;
 use crate::replica::chunks::keys::{chunk_key, last_chunk_before};
 use crate::replica::chunks::pieces::PieceWork;
@@ -24,7 +24,7 @@ use crate::replica::chunks::sums::ChunkSums;
 use crate::replica::step::Step;
 use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Piece, PieceBody, PieceId, PieceRange};
-use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
+use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::storage::{ChunkHeader, ChunkToken, ReadError, ScrubRequest, Storage, StoredChunk, WriteSeq};
 use crate::wire::message::OpId;
 
@@ -61,16 +61,14 @@ pub(crate) struct ChunkWork {
     reads: BTreeMap<ChunkToken, (PieceRange, u64)>,
     shared_reads: SharedReads,
     changes: BTreeMap<ChunkToken, Change>,
-    /// The pending chunk writes that were sent to this node as a home, and not as a stand-in.
-    as_home: BTreeMap<ChunkToken, (Partition, BucketId)>,
     pub(crate) sums: ChunkSums,
     pieces: PieceWork,
 }
 
 impl ChunkWork {
-    pub(super) fn read(layout: &Layout, storage: &dyn Storage) -> Self {
+    pub(super) fn read(storage: &dyn Storage) -> Self {
         Self {
-            pieces: PieceWork::read(layout, storage),
+            pieces: PieceWork::read(storage),
             ..Self::default()
         }
     }
@@ -108,13 +106,6 @@ impl Chunks<'_> {
         &mut self.state.pieces
     }
 
-    /// Drops the state about missing pieces and strays that was valid only for the previous layout.
-    pub(crate) fn forget_layout(&mut self) {
-        if self.layout().has_codes() {
-            self.state.pieces.forget_layout();
-        }
-    }
-
     fn begin_change(
         &mut self,
         waiter: ChunkWaiter,
@@ -143,13 +134,6 @@ impl Chunks<'_> {
         let pieces = Vec::from([(header.partition, header.id, Some(body.piece))]);
         let token = self.begin_change(waiter, pieces, Some(header.commit_deadline_ms));
         self.io_mut().storage.write_piece(token, header, body);
-    }
-
-    /// Like [`Self::write`], for a home of the chunk. A node that is no home when the write ends hands the copy over.
-    pub(crate) fn write_as_home(&mut self, waiter: ChunkWaiter, header: ChunkHeader, body: Bytes) {
-        let of = (header.partition, header.owner.bucket);
-        self.write(waiter, header, body);
-        self.state.as_home.insert(ChunkToken(self.state.last_token), of);
     }
 
     /// Removes all pieces of these chunks from this disk.
@@ -258,9 +242,11 @@ impl Chunks<'_> {
 
     /// Ends the write or removal with this token, whether it succeeded or not. Returns the partition and
     /// bucket of a chunk that was sent to this node as a home.
-    pub(crate) fn finish_change(&mut self, token: ChunkToken, has_succeeded: bool) -> Option<(Partition, BucketId)> {
+    pub(crate) fn finish_change(&mut self, token: ChunkToken, has_succeeded: bool) {
         let entries = self.io_mut().storage.take_changed_entries(token);
-        let change = self.state.changes.remove(&token)?;
+        let Some(change) = self.state.changes.remove(&token) else {
+            return;
+        };
         for entry in entries.iter().flatten() {
             self.update_sums(token, entry, change.is_write());
         }
@@ -273,7 +259,6 @@ impl Chunks<'_> {
                 self.state.pieces.forget(chunk, piece);
             }
         }
-        self.state.as_home.remove(&token)
     }
 
     /// Whether a chunk of a partition is being written or removed.

@@ -4,7 +4,6 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::layout::Layout;
 use crate::replica::chunks::Chunks;
 use crate::replica::chunks::make_queue::MakeQueue;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
@@ -53,16 +52,14 @@ pub(crate) struct PieceWork {
 }
 
 impl PieceWork {
-    pub(super) fn read(layout: &Layout, storage: &dyn Storage) -> Self {
+    pub(super) fn read(storage: &dyn Storage) -> Self {
         let mut work = Self::default();
-        if layout.has_codes() {
-            let mut has_strays = false;
-            let scanned = storage.scan(Space::Strays, &[], &END, &mut |_, _| {
-                has_strays = true;
-                Visit::Stop
-            });
-            work.strays.count = u64::from(has_strays || scanned.is_err());
-        }
+        let mut has_strays = false;
+        let scanned = storage.scan(Space::Strays, &[], &END, &mut |_, _| {
+            has_strays = true;
+            Visit::Stop
+        });
+        work.strays.count = u64::from(has_strays || scanned.is_err());
         work.refilled_by = (storage.get(Space::Meta, REFILLING_KEY) != Ok(None)).then(BTreeSet::new);
         work
     }
@@ -158,7 +155,7 @@ impl PieceWork {
     }
 
     /// Forgets the unmade pieces and rechecks the strays at once, because a new layout gives pieces other homes.
-    pub(super) fn forget_layout(&mut self) {
+    pub(crate) fn forget_layout(&mut self) {
         self.unmade.clear();
         self.strays.unawaited = 0;
         self.strays.hurry();

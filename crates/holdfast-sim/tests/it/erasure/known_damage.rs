@@ -17,13 +17,15 @@ use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::effect::Notice;
 use holdfast_core::wire::layout_message::LayoutReply;
 use holdfast_core::wire::message::Message;
+use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::request::{Put, PutValue, ReadChunk, Request};
 
 use super::budget::rack;
 use super::one_chunk::{
-    PARTITION, blind_read, body, chunk, commit, copied, edit, erase, first_chunk_of, happens, is_at_rest, is_in_place,
-    is_read, pieces, survives, wait_for, wait_for_layout, write, write_as,
+    PARTITION, blind_read, body, chunk, coded, commit, copied, edit, erase, first_chunk_of, fragment, happens,
+    is_at_rest, is_in_place, is_read, piece_request, pieces, survives, wait_for, wait_for_layout, write, write_as,
 };
+use super::reads::forge;
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::{
     damage, must_put, place, put_without, register_bucket, settled_roles, sloppy_value, stored, stored_at, value,
@@ -177,7 +179,7 @@ fn a_home_does_not_confirm_a_copy_that_it_knows_to_be_damaged() {
         cluster.pass_ms(10_000);
         [a, b, d].into_iter().for_each(|at| rot(cluster, at));
         // All homes find their damage, and their repairs get no answer from the leaving member.
-        cluster.loses = |_, _, message| matches!(message, Message::ReadChunk { .. });
+        cluster.loses = |_, _, message| matches!(piece_request(message), Some(PieceRequest::Read(_)));
         [a, b, d].into_iter().for_each(|at| cluster.repair(at));
         cluster.pass_ms(30_000);
         cluster.delayed.clear();
@@ -228,6 +230,23 @@ fn a_transient_io_error_beside_two_dead_disks_does_not_stop_their_rebuild() {
     cluster.pass_ms(MINUTE_MS);
     restart_without(&mut cluster, e, &[b, c]);
     assert!(happens(&mut cluster, MINUTE_MS, |cluster| !is_damaged(cluster, a)));
+}
+
+/// The rebuild failed for wrong parity, and the sound piece was read again only after five minutes. A change waited for that.
+#[test]
+fn a_piece_with_a_transient_io_error_is_read_again_when_its_rebuild_fails() {
+    let (mut cluster, [a, _, c, d]) = coded::<2, 1, 4>(None);
+    write(&mut cluster, d);
+    commit(&mut cluster, d);
+    forge(&mut cluster, c, fragment(2, 1, 2));
+    cluster.failing_chunks = vec![a];
+    assert!(!is_read(&mut cluster, d));
+    cluster.pass_ms(10_000);
+    assert!(is_damaged(&cluster, a));
+    cluster.failing_chunks.clear();
+    edit(&mut cluster, a, Drain(node_at(d)));
+    wait_for_layout(&mut cluster, a, is_at_rest);
+    assert!(!is_damaged(&cluster, a));
 }
 
 /// After a loose cable, only four pieces were read again at each comparison. So the disk counted as damaged for hours.

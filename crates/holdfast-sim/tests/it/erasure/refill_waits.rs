@@ -13,8 +13,9 @@ fn is_report(message: &Message) -> bool {
     piece_request(message) == Some(&PieceRequest::Compared)
 }
 
-const fn is_delivery(message: &Message) -> bool {
-    matches!(message, Message::WriteChunk { .. })
+/// Whether a message brings a home a chunk, or asks the home to fetch it.
+fn is_delivery(message: &Message) -> bool {
+    matches!(message, Message::WriteChunk { .. }) || matches!(piece_request(message), Some(PieceRequest::Make(..)))
 }
 
 fn ends(cluster: &mut SmallCluster, wiped: usize) -> bool {
