@@ -39,6 +39,9 @@ pub struct NodeConfig {
     /// The most parts and tombstones that one garbage collection asks the members to confirm as free. At least 1, and
     /// [`COLLECTION_PARTS_MAX`] except in tests.
     pub collection_parts_max: usize,
+    /// Whether a pass of garbage collection first asks which partitions have hints, in order to skip them. Only the
+    /// simulator turns this off, so that hints reach the gate, on which safety depends (rule G1).
+    pub probes_hints: bool,
     /// A context with more lives than this is pruned of those that have ended. [`LIVES_KEPT`], except in tests.
     pub lives_kept: usize,
     /// The length of a chunk's checksummed blocks. [`crate::types::erasure::BLOCK_BYTES`], except in tests.

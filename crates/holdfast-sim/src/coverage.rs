@@ -20,6 +20,10 @@ listed_enum! {
         WritesRefused,
         ReadsAnswered,
         ReadsFailed,
+        /// A get answered without a quorum of homes and without a hint (rule Q6).
+        AbsencesProven,
+        /// A collector told another home to erase tombstones (rule G1).
+        GatesJudged,
         /// A blind put wrote a second time, above the siblings in the replies (rule D4).
         SecondFanOut,
         /// A node began a new life of a copy that had had one before (rule D2).

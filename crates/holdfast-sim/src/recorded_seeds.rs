@@ -9,8 +9,8 @@ use holdfast_core::types::planted::Planted;
 
 use crate::factors::FaultKind::{
     self, ClockJump, DiskFull, DiskRefusesWrites, FalseNews, HostCutOff, HostPowerCut, Kill, LateDelivery, Loss,
-    LostAnswers, Partition, Pause, PiecesLost, PowerCut, Reorder, Rot, RowsLost, ShiftingOutage, SlowDisk, WrongCodec,
-    WrongParity,
+    LostAnswers, OneWayCut, Partition, Pause, PiecesLost, PowerCut, Reorder, Rot, RowsLost, ShiftingOutage, SlowDisk,
+    WrongCodec, WrongParity,
 };
 use crate::factors::Feature::{
     self, BudgetSpent, Collection, Copies, DeadMember, DeletedBuckets, Erasure, FiveCopies, Hosts, LongAbsence,
@@ -32,6 +32,10 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::StandInCountsBesideHome, &[Plain], &[Pause, SlowDisk, FalseNews], 1),
     (Planted::StandInOnCountedHost, &[Hosts], &[HostCutOff], 2),
     (Planted::OutdatedHomeBelieved, &[Plain, Rounds], &[Partition], 4),
+    (Planted::WitnessesNotNeeded, &[Plain], &[ShiftingOutage, Kill], 9),
+    (Planted::PromiseLoweredByCommit, &[Rounds], &[Reorder], 0),
+    (Planted::HeldHintsPassGate, &[Plain, Collection], &[OneWayCut, Partition], 329),
+    (Planted::FilledFromOneHome, &[Members], &[Loss], 2),
     (Planted::ReturnedHomesSuffice, &[Plain], &[ShiftingOutage], 36),
     (Planted::MissedWriteNotHinted, &[Rounds], &[ShiftingOutage], 40),
     (Planted::PresentLifeForgotten, &[Collection], &[PowerCut], 1),
@@ -57,7 +61,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::HintsNotRedirected, &[Members], &[Partition], 5),
     (Planted::GoodbyeAfterFailure, &[Plain], &[DiskRefusesWrites], 0),
     (Planted::VersionIdIgnoresContent, &[Versions], &[Loss], 0),
-    (Planted::VersionNotLifted, &[Versions], &[Loss, ClockJump], 14),
+    (Planted::VersionNotLifted, &[Versions], &[Loss, ClockJump], 11),
     (Planted::StaleSettingsAccepted, &[Versions], &[Kill], 1),
     (Planted::VersionPartsUnnamed, &[Versions, Collection], &[Kill], 0),
     (Planted::AmendmentLostInMerge, &[Versions], &[Loss], 0),
@@ -83,9 +87,9 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::HalfWrites, &[Hosts, BudgetSpent], &[Kill], 1),
     (Planted::SegmentsMovedAside, &[Erasure, Rollback], &[Kill], 0),
     (Planted::OldRowsMerged, &[Plain, Rollback], &[Kill], 0),
-    (Planted::AbsentQuorumIgnored, &[Plain, LongAbsence], &[Reorder], 52),
+    (Planted::AbsentQuorumIgnored, &[Plain, LongAbsence], &[Reorder], 7),
     (Planted::TooFewHomesReached, &[Plain, LongAbsence], &[Reorder], 11),
-    (Planted::HintedPartsUnasked, &[Plain, LongAbsence], &[Reorder], 77),
+    (Planted::HintedPartsUnasked, &[Plain, LongAbsence], &[Reorder], 14),
     (Planted::DepartureIgnored, &[Plain, LongAbsence], &[Reorder], 0),
     (Planted::DamageTakenForCrash, &[Rounds], &[RowsLost], 3),
     (Planted::MissingSegmentUnnoticed, &[Erasure, BudgetSpent], &[PiecesLost], 4),

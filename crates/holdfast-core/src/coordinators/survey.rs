@@ -18,6 +18,7 @@ use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Partition, Tick};
 use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
+use crate::types::planted::Planted;
 use crate::types::quorum::{Vote, majority};
 use crate::wire::LEVEL_OF_0_4;
 use crate::wire::message::{Message, OpId};
@@ -128,7 +129,7 @@ impl HintSurvey {
             })
         };
         let unknown_count = silent_homes.iter().filter(|home| !is_vouched_for(home)).count();
-        unknown_count < copies
+        unknown_count < copies || step.is_planted(Planted::WitnessesNotNeeded)
     }
 }
 

@@ -13,289 +13,316 @@
 //! Without the cargo feature `planted`, which only the simulators and tests enable, [`Planted::is`] is always
 //! false and the compiler removes the faults.
 
-/// A fault. Its comment begins with the rule that it breaks.
+/// A fault. Its comment names the rule that it breaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Planted {
     // Random seeds must catch the following faults.
-    /// Q5: A step reads rows that have not been loaded into memory.
+    /// Bug against Q5: A step reads rows that have not been loaded into memory.
     RowsNotLoaded,
-    /// Q6: One home and an empty stand-in answer a read, although that home has missed writes.
+    /// Bug against Q6: One home and an empty stand-in answer a read, although that home has missed writes.
     OutdatedHomeBelieved,
-    /// Q3: R homes answer a read without the holders of hints, although the homes have just returned from an outage.
+    /// Bug against Q6: A read without a quorum of homes answers, although the silent homes have no witness.
+    WitnessesNotNeeded,
+    /// Bug against C1: A commit lowers a home's promise to the ballot of that commit.
+    PromiseLoweredByCommit,
+    /// Bug against G1: The gate looks only for new hints, and ignores those that a member already holds.
+    HeldHintsPassGate,
+    /// Bug against L5: A new home is filled from one old home instead of from half of them.
+    FilledFromOneHome,
+    /// Bug against V9: A noncurrent version expires without a confirmed read of its successor.
+    SuccessorUnread,
+    /// Bug against Q3: R homes answer a read without the holders of hints, although the homes have just returned from
+    /// an outage.
     ReturnedHomesSuffice,
-    /// H4: Rounds, completions of uploads and puts leave no hint for a home that has missed them.
+    /// Bug against H4: Rounds, completions of uploads and puts leave no hint for a home that has missed them.
     MissedWriteNotHinted,
-    /// T5: The surviving half of a machine's disks acknowledges writes with fewer than W copies.
+    /// Bug against T5: The surviving half of a machine's disks acknowledges writes with fewer than W copies.
     HalfWrites,
-    /// T1: The failure budget counts lost members only among the homes of one partition.
+    /// Bug against T1: The failure budget counts lost members only among the homes of one partition.
     OnlyHomesCounted,
-    /// T1: The failure budget stops counting a removed member before its pieces are rebuilt.
+    /// Bug against T1: The failure budget stops counting a removed member before its pieces are rebuilt.
     EarlierRemovalForgotten,
-    /// T4: Neither the autopilot nor a swapped disk replaces a dead member while the layout is joint.
+    /// Bug against T4: Neither the autopilot nor a swapped disk replaces a dead member while the layout is joint.
     AutopilotWaitsWhileJoint,
-    /// D2: An actor never begins a new life, even if its disk has lost writes.
+    /// Bug against D2: An actor never begins a new life, even if its disk has lost writes.
     LivesLeftOut,
-    /// D4: A write without a context skips its second fan-out, so it does not supersede the siblings that the homes
-    /// reported.
+    /// Bug against D4: A write without a context skips its second fan-out, so it does not supersede the siblings that
+    /// the homes reported.
     SecondFanOutLeftOut,
-    /// Q1 and D2: A write is acknowledged before the coordinator has synced it, and a start after a crash begins no new
-    /// life.
+    /// Bug against Q1 and D2: A write is acknowledged before the coordinator has synced it, and a start after a crash
+    /// begins no new life.
     AnswerBeforeOwnSync,
-    /// D4: A home reports the dots of its siblings, but not the context that covers what those siblings replaced.
+    /// Bug against D4: A home reports the dots of its siblings, but not the context that covers what those siblings
+    /// replaced.
     DotsWithoutContexts,
-    /// D7: A retry is treated as a new write.
+    /// Bug against D7: A retry is treated as a new write.
     RequestIdIgnored,
-    /// D7: A home executes a forwarded write without asking the forwarding node for a go-ahead.
+    /// Bug against D7: A home executes a forwarded write without asking the forwarding node for a go-ahead.
     ClaimLeftOut,
-    /// H3: A home's confirmation of an older hint removes a newer hint.
+    /// Bug against H3: A home's confirmation of an older hint removes a newer hint.
     HintStruckOffUnseen,
-    /// D3: A merge keeps only the newest sibling.
+    /// Bug against D3: A merge keeps only the newest sibling.
     SiblingDropped,
-    /// Q3: An unreadable copy is treated as one that does not exist.
+    /// Bug against Q3: An unreadable copy is treated as one that does not exist.
     DamagedIsAbsent,
-    /// Q1: A stand-in and the home that it stands in for both count towards the quorum.
+    /// Bug against Q1: A stand-in and the home that it stands in for both count towards the quorum.
     StandInCountsBesideHome,
-    /// K6: A stand-in counts towards the quorum although another counted copy is on the same host.
+    /// Bug against K6: A stand-in counts towards the quorum although another counted copy is on the same host.
     StandInOnCountedHost,
-    /// X1: A new body is collected although the absent members may form a write quorum of their own.
+    /// Bug against X1: A new body is collected although the absent members may form a write quorum of their own.
     AbsentQuorumIgnored,
-    /// X1: A body is collected although too few homes are reachable to outvote the absent ones.
+    /// Bug against X1: A body is collected although too few homes are reachable to outvote the absent ones.
     TooFewHomesReached,
-    /// X1: A body is collected although a hint references it.
+    /// Bug against X1: A body is collected although a hint references it.
     HintedPartsUnasked,
-    /// X1: A body is collected although it was committed at about the time when the absent member left.
+    /// Bug against X1: A body is collected although it was committed at about the time when the absent member left.
     DepartureIgnored,
-    /// D3: A record's context drops lives that can still issue dots.
+    /// Bug against D3: A record's context drops lives that can still issue dots.
     PresentLifeForgotten,
-    /// D10: The sweep does not search for chunks of writes that were never committed.
+    /// Bug against D10: The sweep does not search for chunks of writes that were never committed.
     AbandonedKept,
-    /// A2: Writes during the first scan of the disk do not update the fingerprints.
+    /// Bug against A2: Writes during the first scan of the disk do not update the fingerprints.
     WrittenWhileReadUncounted,
-    /// S4: A node coordinates writes although its clock disagrees with the cluster.
+    /// Bug against S4: A node coordinates writes although its clock disagrees with the cluster.
     ClockOffCoordinates,
-    /// T7: A rolled-back disk sets its pieces aside together with its rows.
+    /// Bug against T7: A rolled-back disk sets its pieces aside together with its rows.
     SegmentsMovedAside,
-    /// T7: A rolled-back disk keeps its outdated records as well as its pieces.
+    /// Bug against T7: A rolled-back disk keeps its outdated records as well as its pieces.
     OldRowsMerged,
-    /// F2: A node does not refute a suspicion.
+    /// Bug against F2: A node does not refute a suspicion.
     RefutationLeftOut,
-    /// C1: The vote of one home decides a round.
+    /// Bug against C1: The vote of one home decides a round.
     MajorityOfOne,
-    /// C1: A round ignores the proposals that homes have accepted in earlier rounds.
+    /// Bug against C1: A round ignores the proposals that homes have accepted in earlier rounds.
     ProposalLeftUnfinished,
-    /// C1: The next member of the preference list votes in place of a home that is down.
+    /// Bug against C1: The next member of the preference list votes in place of a home that is down.
     StandInVotes,
-    /// C3: A failed condition is reported after the prepare phase, without an accept phase.
+    /// Bug against C3: A failed condition is reported after the prepare phase, without an accept phase.
     RefusalWithoutAccept,
-    /// C3: Clients are answered when the proposal is chosen, before it is committed.
+    /// Bug against C3: Clients are answered when the proposal is chosen, before it is committed.
     AnswerBeforeCommit,
-    /// C8: A round treats a retry as a new write.
+    /// Bug against C8: A round treats a retry as a new write.
     ReceiptsIgnored,
-    /// B5: Homes accept objects for a bucket that is being deleted.
+    /// Bug against B5: Homes accept objects for a bucket that is being deleted.
     ClosedBucketTakesWrites,
-    /// L3: A request in a joint layout needs a quorum of the new homes only.
+    /// Bug against L3: A request in a joint layout needs a quorum of the new homes only.
     OneQuorumWhenJoint,
-    /// B2: A request keeps the R and W of its bucket's former N.
+    /// Bug against B2: A request keeps the R and W of its bucket's former N.
     QuorumOfOutdatedN,
-    /// L3: A joint layout is settled before the new homes have copied their rows.
+    /// Bug against L3: A joint layout is settled before the new homes have copied their rows.
     SettledBeforeFilled,
-    /// L4: A home serves a request that is stamped with an older layout.
+    /// Bug against L4: A home serves a request that is stamped with an older layout.
     OlderStampTaken,
-    /// L4: After a layout change, a coordinator continues with the homes of the old layout.
+    /// Bug against L4: After a layout change, a coordinator continues with the homes of the old layout.
     CoordinatorKeepsOldHomes,
-    /// L5: A former home drops data that the present homes have not confirmed.
+    /// Bug against L5: A former home drops data that the present homes have not confirmed.
     DroppedUnconfirmed,
-    /// H2: After a layout change, hints stay addressed to the old homes.
+    /// Bug against H2: After a layout change, hints stay addressed to the old homes.
     HintsNotRedirected,
-    /// K2: A node whose disk has failed announces an orderly shutdown.
+    /// Bug against K2: A node whose disk has failed announces an orderly shutdown.
     GoodbyeAfterFailure,
-    /// K3: After a disk failure, a node assumes that the kernel has kept its unsynced writes.
+    /// Bug against K3: After a disk failure, a node assumes that the kernel has kept its unsynced writes.
     RemountTakenForKill,
-    /// V1: The id of a version depends on the request id alone.
+    /// Bug against V1: The id of a version depends on the request id alone.
     VersionIdIgnoresContent,
-    /// V3: A put skips its second fan-out, so it may rank below an older version that has a higher tick.
+    /// Bug against V3: A put skips its second fan-out, so it may rank below an older version that has a higher tick.
     VersionNotLifted,
-    /// V4: A write is accepted although the bucket's versioning has changed since the write read the settings.
+    /// Bug against V4: A write is accepted although the bucket's versioning has changed since the write read the
+    /// settings.
     StaleSettingsAccepted,
-    /// V5: Garbage collection considers only the null version's references to chunks.
+    /// Bug against V5: Garbage collection considers only the null version's references to chunks.
     VersionPartsUnnamed,
-    /// V6: A merge ignores new tags or locks of a sibling that the home already has.
+    /// Bug against V6: A merge ignores new tags or locks of a sibling that the home already has.
     AmendmentLostInMerge,
-    /// V10: Delete markers are garbage-collected like tombstones.
+    /// Bug against V10: Delete markers are garbage-collected like tombstones.
     MarkerCollected,
-    /// V11: A bucket counts as empty, and can be deleted, if it has no current versions.
+    /// Bug against V11: A bucket counts as empty, and can be deleted, if it has no current versions.
     MarkersLookEmpty,
-    /// V3: A get returns the newest version that any node reports, without checking for its removal on other nodes.
+    /// Bug against V3: A get returns the newest version that any node reports, without checking for its removal on
+    /// other nodes.
     NewestNameBelieved,
-    /// M1: An imported object takes its tick from the local clock.
+    /// Bug against M1: An imported object takes its tick from the local clock.
     CopyAtPresentTime,
-    /// M1: An imported object takes its tick from its modification time at the source.
+    /// Bug against M1: An imported object takes its tick from its modification time at the source.
     CopyAtSourceTime,
-    /// M2: A merge keeps an imported sibling although a sibling with a higher tick exists.
+    /// Bug against M2: A merge keeps an imported sibling although a sibling with a higher tick exists.
     ImportedSiblingKept,
-    /// M3: A client's tombstone is collected while its bucket is still being imported.
+    /// Bug against M3: A client's tombstone is collected while its bucket is still being imported.
     ClientDeletionCollected,
-    /// M3: A client's removal of a version is stored like a removal by the import.
+    /// Bug against M3: A client's removal of a version is stored like a removal by the import.
     RemovalUnmarked,
-    /// M4: An import ends without fencing off its writes that are still in flight.
+    /// Bug against M4: An import ends without fencing off its writes that are still in flight.
     ImportNotFenced,
-    /// M4: Stand-ins accept the writes of an import.
+    /// Bug against M4: Stand-ins accept the writes of an import.
     HintTakesCopy,
-    /// M4: The last pass of an import reads from R homes instead of all.
+    /// Bug against M4: The last pass of an import reads from R homes instead of all.
     LastPassAsksQuorum,
-    /// M5: A version gets a new id each time it is imported.
+    /// Bug against M5: A version gets a new id each time it is imported.
     CopyGetsNewId,
-    /// M6: A get serves an imported object without checking the source.
+    /// Bug against M6: A get serves an imported object without checking the source.
     CopyBelieved,
-    /// M6: A get does not report that a client has removed a version.
+    /// Bug against M6: A get does not report that a client has removed a version.
     RemovalUntold,
-    /// M6: A client's removal of a version does not import the key first.
+    /// Bug against M6: A client's removal of a version does not import the key first.
     RemovalBeforeCopy,
-    /// M7: An import removes an object that the source's listing lacks, without requesting it from the source.
+    /// Bug against M7: An import removes an object that the source's listing lacks, without requesting it from the
+    /// source.
     ListingBelieved,
-    /// V8: An import replaces a null version that a client has locked since the import read it.
+    /// Bug against V8: An import replaces a null version that a client has locked since the import read it.
     CopyReplacesLockedNull,
-    /// M12: A replica orders writes of the null version by arrival, so a delayed put can undo its own deletion.
+    /// Bug against M12: A replica orders writes of the null version by arrival, so a delayed put can undo its own
+    /// deletion.
     ReadTimeIgnored,
-    /// M12: A replica does not store the deletion of a version that it has not received yet.
+    /// Bug against M12: A replica does not store the deletion of a version that it has not received yet.
     AbsentDeletionUnwritten,
-    /// M12: The replication job drops a queue entry after a plain read, which may have missed the write.
+    /// Bug against M12: The replication job drops a queue entry after a plain read, which may have missed the write.
     EntryDroppedUnread,
-    /// M12: The replication job drops its queue entries although another node is sending them, too.
+    /// Bug against M12: The replication job drops its queue entries although another node is sending them, too.
     OtherJobIgnored,
-    /// M12: A replication pass deletes objects at the target that the origin does not have.
+    /// Bug against M12: A replication pass deletes objects at the target that the origin does not have.
     SurplusDeleted,
-    /// M12: The removal of a delete marker is replicated only if the rule replicates removals.
+    /// Bug against M12: The removal of a delete marker is replicated only if the rule replicates removals.
     MarkerRemovalUnsent,
-    /// M12: A replica does not reorder a version that has ever been locked.
+    /// Bug against M12: A replica does not reorder a version that has ever been locked.
     LockedVersionNotMoved,
-    /// M12: The release of a legal hold is not replicated once its version is gone at the origin.
+    /// Bug against M12: The release of a legal hold is not replicated once its version is gone at the origin.
     LiftedHoldSkipped,
-    /// J3 and M12: Versions expire before they are replicated, and the queue entry of an expired delete marker is
-    /// skipped.
+    /// Bug against J3 and M12: Versions expire before they are replicated, and the queue entry of an expired delete
+    /// marker is skipped.
     ExpiredMarkerSkipped,
-    /// J3: A version expires before it is replicated.
+    /// Bug against J3: A version expires before it is replicated.
     UnsentVersionExpires,
     /// As in release 0.3.0, one member expires a whole bucket without checkpoints, and every worker measures quotas.
     WorkNotShared,
-    /// Q3, Q6 and H4: As in release 0.3.0, any R nodes answer a read, and rounds leave no hint.
+    /// Bug against Q3, Q6 and H4: As in release 0.3.0, any R nodes answer a read, and rounds leave no hint.
     AnyQuorumAnswers,
-    /// J1: As in release 0.3.0, a job decides from the answers of any R nodes, and its expiry is unconditional.
+    /// Bug against J1: As in release 0.3.0, a job decides from the answers of any R nodes, and its expiry is
+    /// unconditional.
     ExpiryByPlainRead,
-    /// V9: An object expires by its tags although they have changed since the job read them.
+    /// Bug against V9: An object expires by its tags although they have changed since the job read them.
     ExpiryIgnoresRetag,
-    /// J2: A job deletes by its own clock, ignoring the other hosts and the cluster's stored time.
+    /// Bug against J2: A job deletes by its own clock, ignoring the other hosts and the cluster's stored time.
     OwnClockTrusted,
-    /// J4: A move deletes whichever object at the source has the ETag of the copied one.
+    /// Bug against J4: A move deletes whichever object at the source has the ETag of the copied one.
     MoveDeletesByEtag,
-    /// J4: A move that may replace its target copies with a plain write instead of a round.
+    /// Bug against J4: A move that may replace its target copies with a plain write instead of a round.
     MoveCopiesWithoutRound,
-    /// E3: A write is acknowledged once k fragments are synced.
+    /// Bug against E3: A write is acknowledged once k fragments are synced.
     AckAtK,
-    /// E3: A write that falls back to full copies counts its synced fragments as copies.
+    /// Bug against E3: A write that falls back to full copies counts its synced fragments as copies.
     FragmentsCountAsCopies,
-    /// E3: A write counts its fragments without regard to their hosts and zones.
+    /// Bug against E3: A write counts its fragments without regard to their hosts and zones.
     FragmentsCountedWithoutHosts,
-    /// T2: A layout change also waits for the homes of N=3 to be filled, although no bucket has that N.
+    /// Bug against T2: A layout change also waits for the homes of N=3 to be filled, although no bucket has that N.
     FillingWaitsForThree,
-    /// T3: A write that falls back to full copies needs all of three homes, even if the bucket has five.
+    /// Bug against T3: A write that falls back to full copies needs all of three homes, even if the bucket has five.
     FallbackNeedsThreeHosts,
-    /// T3: A member that holds a fragment of a stripe also accepts the fragment of an absent home.
+    /// Bug against T3: A member that holds a fragment of a stripe also accepts the fragment of an absent home.
     TwoFragmentsOnOneDisk,
-    /// T3: A fragment on a stand-in counts as if it were on the host of its home.
+    /// Bug against T3: A fragment on a stand-in counts as if it were on the host of its home.
     FragmentStandInIgnoresHosts,
-    /// E4: A rebuilt block is served without verifying its checksum.
+    /// Bug against E4: A rebuilt block is served without verifying its checksum.
     RebuiltBlockUnchecked,
-    /// E4: New parity is stored without a trial decode.
+    /// Bug against E4: New parity is stored without a trial decode.
     ParityUntested,
-    /// E4: Pieces are combined, and confirm each other, although their lists of checksums differ.
+    /// Bug against E4: Pieces are combined, and confirm each other, although their lists of checksums differ.
     ListsCombined,
-    /// E6: A stray piece is dropped once k + W - 1 homes have confirmed theirs, instead of all homes.
+    /// Bug against E6: A stray piece is dropped once k + W - 1 homes have confirmed theirs, instead of all homes.
     DropAtWriteQuorum,
-    /// E6: A home confirms a piece although it holds only another piece of that chunk.
+    /// Bug against E6: A home confirms a piece although it holds only another piece of that chunk.
     ConfirmAnyPiece,
-    /// D10: Garbage collection removes only the piece that the layout assigns to a member, and leaves its strays.
+    /// Bug against D10: Garbage collection removes only the piece that the layout assigns to a member, and leaves its
+    /// strays.
     CollectsWantedOnly,
-    /// R1: A store treats a damaged journal as a torn tail, and continues without the batches after the damage.
+    /// Bug against R1: A store treats a damaged journal as a torn tail, and continues without the batches after the
+    /// damage.
     DamageTakenForCrash,
-    /// R2: A store does not notice a missing segment at its start, so the index still lists the lost pieces.
+    /// Bug against R2: A store does not notice a missing segment at its start, so the index still lists the lost
+    /// pieces.
     MissingSegmentUnnoticed,
 
     // The following faults drop or overwrite data, and scripted stories must catch them.
-    /// J2: The sweep checks the deadlines of uploads and chunks against its own clock only.
+    /// Bug against J2: The sweep checks the deadlines of uploads and chunks against its own clock only.
     SweptByOwnClock,
-    /// E6: Without erasure coding, a home confirms a copy that it knows to be damaged, so a former home drops the
-    /// intact one.
+    /// Bug against E6: Without erasure coding, a home confirms a copy that it knows to be damaged, so a former home
+    /// drops the intact one.
     DamagedCopyConfirmed,
-    /// H3: A hint is dropped if its home does not confirm it in time.
+    /// Bug against H3: A hint is dropped if its home does not confirm it in time.
     HintGivenUp,
-    /// D10: A body is collected because one home no longer references it, without asking the other homes.
+    /// Bug against D10: A body is collected because one home no longer references it, without asking the other homes.
     DeadUnasked,
-    /// G1: Garbage is collected without waiting for hints that may reference it.
+    /// Bug against G1: Garbage is collected without waiting for hints that may reference it.
     GateLeftOut,
-    /// X1: A body is collected although a reachable home has not stored its replacement.
+    /// Bug against X1: A body is collected although a reachable home has not stored its replacement.
     ReplacementUnconfirmed,
-    /// X1: A body is collected as unknown to the absent member, although that member knew parts of its upload.
+    /// Bug against X1: A body is collected as unknown to the absent member, although that member knew parts of its
+    /// upload.
     EarlyPartsIgnored,
-    /// G3: Tombstones are removed after a fixed time, even if other homes still hold the deleted value.
+    /// Bug against G3: Tombstones are removed after a fixed time, even if other homes still hold the deleted value.
     TombstonesTimed,
-    /// G3: A node erases a tombstone and then issues lower ticks, so a leftover copy of the tombstone supersedes a new
-    /// write.
+    /// Bug against G3: A node erases a tombstone and then issues lower ticks, so a leftover copy of the tombstone
+    /// supersedes a new write.
     DoomedByTombstone,
-    /// C4: A delayed put is retried, and overwrites a later conditional write.
+    /// Bug against C4: A delayed put is retried, and overwrites a later conditional write.
     PutRisesAboveRound,
-    /// C7: A tombstone is collected although its key has an acceptor state, which could restore the deleted value.
+    /// Bug against C7: A tombstone is collected although its key has an acceptor state, which could restore the deleted
+    /// value.
     TombstoneBesideRegister,
-    /// G3: Tombstones are collected while former homes still hold rows that could restore the deleted values.
+    /// Bug against G3: Tombstones are collected while former homes still hold rows that could restore the deleted
+    /// values.
     CollectedBesideFormerHomes,
-    /// D6: An expiry takes its tick from the clock, so it supersedes a write that the job has not read.
+    /// Bug against D6: An expiry takes its tick from the clock, so it supersedes a write that the job has not read.
     ExpiryAtPresentTime,
-    /// D6: An expiry takes the tick after the highest one that its job has read, so it can supersede a concurrent
-    /// write.
+    /// Bug against D6: An expiry takes the tick after the highest one that its job has read, so it can supersede a
+    /// concurrent write.
     ExpiryAboveReadTick,
-    /// J1: A job deletes on the evidence of any R answers, even those of one outdated home and an empty stand-in.
+    /// Bug against J1: A job deletes on the evidence of any R answers, even those of one outdated home and an empty
+    /// stand-in.
     SloppyQuorumIsEvidence,
-    /// D7: A node does not remember which writes were replaced, so a retry overwrites a later write.
+    /// Bug against D7: A node does not remember which writes were replaced, so a retry overwrites a later write.
     ReplacedWritesForgotten,
-    /// D7: A delayed write without a context makes its second fan-out, and overwrites the write that has replaced it.
+    /// Bug against D7: A delayed write without a context makes its second fan-out, and overwrites the write that has
+    /// replaced it.
     SecondFanOutAfterReplacement,
-    /// D7: A write supersedes an earlier attempt by its dot, and thereby all earlier siblings of that life.
+    /// Bug against D7: A write supersedes an earlier attempt by its dot, and thereby all earlier siblings of that life.
     AttemptCoveredByDot,
-    /// D7: A merge drops a client's retry as an attempt of an earlier forwarding, together with the write that it
-    /// replaced.
+    /// Bug against D7: A merge drops a client's retry as an attempt of an earlier forwarding, together with the write
+    /// that it replaced.
     RetryCoveredAsAttempt,
-    /// H3: The hint of a chunk is dropped while the chunk is still being written.
+    /// Bug against H3: The hint of a chunk is dropped while the chunk is still being written.
     ChunkInWritingStruckOff,
-    /// D3: The repair of a damaged body overwrites the record instead of merging into it.
+    /// Bug against D3: The repair of a damaged body overwrites the record instead of merging into it.
     RepairOverwritesRecord,
-    /// G1: A collection waits only until the gate opens for the first collection of its pass.
+    /// Bug against G1: A collection waits only until the gate opens for the first collection of its pass.
     GateOfEarlierCollection,
-    /// G1: A collection erases tombstones that were written while it waited at the gate, and that no home has
-    /// confirmed.
+    /// Bug against G1: A collection erases tombstones that were written while it waited at the gate, and that no home
+    /// has confirmed.
     UnconfirmedPassesGate,
-    /// V8: A round removes a version that no home has reported, so its lock goes unchecked.
+    /// Bug against V8: A round removes a version that no home has reported, so its lock goes unchecked.
     UnreadVersionRemoved,
-    /// V8: A round checks retention against its coordinator's clock only.
+    /// Bug against V8: A round checks retention against its coordinator's clock only.
     LockJudgedByOwnClock,
-    /// V8: A removal without a round supersedes a locked version.
+    /// Bug against V8: A removal without a round supersedes a locked version.
     RemovalBeatsLock,
-    /// V10: The tombstone of a version is collected although an unfinished proposal could restore that version.
+    /// Bug against V10: The tombstone of a version is collected although an unfinished proposal could restore that
+    /// version.
     RemovalCollectedBesideProposal,
-    /// Q4: A bucket with objects is deleted, because an empty page is treated as the end of the listing.
+    /// Bug against Q4: A bucket with objects is deleted, because an empty page is treated as the end of the listing.
     ShortPageLooksEmpty,
-    /// M7: An import may remove or unlock versions that are under governance retention.
+    /// Bug against M7: An import may remove or unlock versions that are under governance retention.
     CopyBypassesGovernance,
-    /// E1: A home confirms and makes pieces for a member with another layout, which then drops a piece that is needed.
+    /// Bug against E1: A home confirms and makes pieces for a member with another layout, which then drops a piece that
+    /// is needed.
     CodeOutsideLayout,
-    /// E6: A fragment is dropped once its new home has it, without waiting for the other homes.
+    /// Bug against E6: A fragment is dropped once its new home has it, without waiting for the other homes.
     DropWhenOwnPieceMoved,
-    /// E6: A stray piece is dropped on confirmations that were given in an earlier layout.
+    /// Bug against E6: A stray piece is dropped on confirmations that were given in an earlier layout.
     ConfirmationsKept,
-    /// E6: A home confirms a piece that it is still writing, so the sender drops its own too early.
+    /// Bug against E6: A home confirms a piece that it is still writing, so the sender drops its own too early.
     ConfirmUnsynced,
-    /// E6: A home confirms a piece that it is removing, so both members drop theirs.
+    /// Bug against E6: A home confirms a piece that it is removing, so both members drop theirs.
     ConfirmWhileDropping,
-    /// E6: A stray piece is dropped although one fragment of its stripe has no home.
+    /// Bug against E6: A stray piece is dropped although one fragment of its stripe has no home.
     EmptySlotConfirms,
 }
 

@@ -450,6 +450,7 @@ fn core_config(
         dead_wait_ms: config.gc.dead_wait_ms,
         dead_wait_min_ms: config.gc.dead_wait_min_ms,
         collection_parts_max: COLLECTION_PARTS_MAX,
+        probes_hints: true,
         lives_kept: LIVES_KEPT,
         block_bytes: BLOCK_BYTES,
         fingerprint_key: FingerprintKey(config.identity.secret.derive("fingerprints")),

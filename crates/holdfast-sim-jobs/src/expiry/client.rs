@@ -1,4 +1,4 @@
-//! The client of one key. It puts, retags, locks and reads versions while the rules expire them.
+//! The client of one key. It puts, retags, locks, removes and reads versions while the rules expire them.
 
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::ids::VersionId;
@@ -22,6 +22,7 @@ pub(super) const BUCKET: &str = "expiry";
 pub(super) const RETAGGED_EARLY: &str = "a version is retagged before it is due";
 pub(super) const RETAGGED_LATE: &str = "a version is retagged when it is due";
 pub(super) const LOCKED: &str = "a version is locked";
+pub(super) const UNDONE: &str = "a client makes an older version current again before it is due";
 pub(super) const HIDDEN: &str = "a current version has expired";
 pub(super) const REMOVED: &str = "a noncurrent version has expired";
 
@@ -52,11 +53,12 @@ impl KeyClient {
             let count = self.history.versions.len();
             let retags = if self.history.folder == Folder::Tagged { 60 } else { 0 };
             let locks = if self.versioning == Versioning::Locked { 10 } else { 0 };
+            let undoes = if self.history.newest_is_removable() { 60 } else { 0 };
             let at = rng.below(count as u64) as usize;
             match if count == 0 {
                 0
             } else {
-                rng.weighted(&[20, retags, locks, locks, 20])
+                rng.weighted(&[30, retags, locks, locks, undoes, 20])
             } {
                 0 => self.put(&mut rng, step).await,
                 1 => self.protect(at, Protection::Tag).await,
@@ -65,6 +67,7 @@ impl KeyClient {
                     self.protect(at, Protection::RetentionUntil(unix_ms() + rng.below(6 * DAY_MS)))
                         .await
                 }
+                4 => self.remove_newest().await,
                 _ => drop(self.check(at).await),
             }
             self.sim.sleep_ms(self.draw_pause_ms(&mut rng)).await;
@@ -141,6 +144,34 @@ impl KeyClient {
         history.is_ordered &= history.versions.last().is_none_or(follows);
         history.versions.retain(|old| old.id != version.id);
         history.versions.push(version);
+    }
+
+    /// Removes the newest version by its id, so that the one below it is no longer noncurrent.
+    async fn remove_newest(&mut self) {
+        let history = &mut self.history;
+        let at = history.versions.len() - 1;
+        let (key, id, node) = (history.key.clone(), history.versions[at].id, self.site.random_node());
+        let removal = self.site.call(node, |backend| async move {
+            let bucket = objects::bucket(&backend, BUCKET).await?;
+            let object = ObjectRef::new(&backend, &bucket, &key).at(Some(id));
+            object.delete(WriteOptions::default()).await
+        });
+        let answer = removal.await.map(|answer| answer.map(|deleted| deleted.outcome.hinted));
+        self.sim
+            .trace(format_args!("n{node} removes {} {id}: {answer:?}", history.key));
+        let lead_ms = self.site.clock_lead_ms();
+        let removable_ms = (0..at).map(|older| history.removed_from_ms(older, self.rules, lead_ms));
+        let due_ms = removable_ms.fold(history.hidden_from_ms(at, self.rules, lead_ms), u64::min);
+        history.versions.pop();
+        match answer {
+            Ok(Ok(stand_ins)) if unix_ms() < due_ms => {
+                // Until the hints are delivered, a majority of the homes may still show the removed version.
+                history.versions[at - 1].has_home_quorum &= stand_ins.is_empty();
+                self.sim.cover(UNDONE);
+            }
+            // The job may already have judged the key with this version, or the version may still exist.
+            _ => history.is_ordered = false,
+        }
     }
 
     async fn protect(&mut self, at: usize, protection: Protection) {

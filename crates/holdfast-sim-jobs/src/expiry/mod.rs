@@ -1,9 +1,10 @@
-//! The lifecycle job expires versions while clients put, retag and lock them, and while nodes and clocks fail.
+//! The lifecycle job expires versions while clients put, retag, lock and remove them, and while nodes and clocks fail.
 //!
 //! No version may expire early, and after the faults every version that is due must expire. `client.rs` makes the
 //! requests for one key, and `oracle.rs` computes when its versions are due.
 
 mod client;
+mod evidence;
 mod oracle;
 
 use holdfast_core::types::bucket::Versioning;
@@ -13,13 +14,14 @@ use holdfast_node::clock::unix_ms;
 use crate::objects;
 use crate::simulation::Simulation;
 use crate::site::{DAY_MS, Site, SiteOptions};
-use client::{BUCKET, HIDDEN, KeyClient, LOCKED, REMOVED, RETAGGED_EARLY, RETAGGED_LATE};
+use client::{BUCKET, HIDDEN, KeyClient, LOCKED, REMOVED, RETAGGED_EARLY, RETAGGED_LATE, UNDONE};
 use oracle::{Folder, KeyHistory, Rules};
 
-pub const CASES: &[&str] = &[RETAGGED_EARLY, RETAGGED_LATE, LOCKED, HIDDEN, REMOVED];
+pub const CASES: &[&str] = &[RETAGGED_EARLY, RETAGGED_LATE, LOCKED, UNDONE, HIDDEN, REMOVED];
 pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::ExpiryByPlainRead, 3),
     (Planted::ExpiryIgnoresRetag, 9),
+    (Planted::SuccessorUnread, 0),
     (Planted::OwnClockTrusted, 10),
 ];
 
@@ -69,6 +71,7 @@ pub async fn run(sim: Simulation) {
     if rng.per_mille(500) {
         site.stall_deletions();
     }
+    site.take_requests();
     let mut working = Vec::new();
     for number in 0..KEYS {
         let folder = [Folder::Tagged, Folder::Scratch, Folder::Archive][rng.weighted(&[75, 17, 8])];
@@ -93,6 +96,10 @@ pub async fn run(sim: Simulation) {
         clients.push(work.await.expect("a panic ends the run"));
     }
     await_expiries(&sim, &site, &clients).await;
+    let histories = Vec::from_iter(clients.iter().map(|client| &client.history));
+    if let Some(found) = evidence::check(&site.take_requests(), &histories) {
+        sim.violation("ExpiryConfirmed", format_args!("{found}"));
+    }
     for mut client in clients {
         for at in 0..client.history.versions.len() {
             // All hints are delivered by now.

@@ -89,6 +89,11 @@ impl Rules {
 }
 
 impl KeyHistory {
+    /// Whether the client can remove the newest version, and then knows which one is current.
+    pub(super) fn newest_is_removable(&self) -> bool {
+        self.is_ordered && matches!(&self.versions[..], [.., _, last] if last.has_home_quorum && !last.id.is_null())
+    }
+
     /// The earliest time at which this version may expire while it is current, if clocks are up to `lead_ms` ahead.
     pub(super) fn hidden_from_ms(&self, at: usize, rules: Rules, lead_ms: u64) -> u64 {
         let version = &self.versions[at];

@@ -52,7 +52,7 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::AbsentDeletionUnwritten, 1),
     (Planted::EntryDroppedUnread, 19),
     (Planted::SurplusDeleted, 23),
-    (Planted::OtherJobIgnored, 294),
+    (Planted::OtherJobIgnored, 150),
 ];
 
 /// Clocks that are this far from the true time are still within the 10 s that rule S4 tolerates.

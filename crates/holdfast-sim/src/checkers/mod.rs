@@ -4,6 +4,7 @@
 pub mod acked_kept;
 pub mod bodies;
 pub mod budget;
+pub mod choices;
 pub mod chosen;
 pub mod clocks;
 pub mod contexts;
@@ -11,7 +12,9 @@ pub mod current;
 pub mod dots;
 pub mod durable;
 pub mod failed_disks;
+pub mod fills;
 pub mod forgotten;
+pub mod gates;
 pub mod hosts;
 pub mod layouts;
 pub mod linearizable;
@@ -26,6 +29,8 @@ pub mod retries;
 mod tests;
 pub mod uploads;
 pub mod versions;
+pub mod votes;
+pub mod witnesses;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Promise {
@@ -143,6 +148,26 @@ pub enum Promise {
     HalvesRead,
     /// A repaired cluster states its full budget (rules T1, T4).
     BudgetRecovers,
+    /// No home lowers the ballot that it has promised, accepted or committed (rule C1).
+    VotesKept,
+    /// A round proposes and commits only after a majority of the homes has synced its votes (rules C1, C3).
+    MajorityVoted,
+    /// No tombstone is erased unless all members were without hints of its partition for a whole gate (rule G1).
+    GateHeld,
+    /// A get without a quorum of homes answers only if witnesses vouch for the silent homes (rule Q6).
+    AbsenceProven,
+    /// A home confirms an acceptance only after it has synced it (rule C1).
+    VotesSynced,
+    /// A proposal carries the last round's receipts until a majority of the homes has stored them (rule C8).
+    ReceiptsKept,
+    /// A new home copies records, uploads and parts from each of its sources (rule L5).
+    AllSpacesFilled,
+    /// A lost disk counts again only after it has copied from half of the homes of each partition (rule S2).
+    RefillComplete,
+    /// A proposer of a layout continues the highest proposal that a voter has reported (rule L2).
+    ProposalContinued,
+    /// A member stores a piece of which it is not the home only with a hint or a row of its worklist (rules E3, E6).
+    StraysListed,
 }
 
 impl Promise {

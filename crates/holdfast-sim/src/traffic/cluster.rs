@@ -233,6 +233,7 @@ fn config(node: NodeId, layout: &Arc<Layout>) -> NodeConfig {
         dead_wait_ms: DEAD_WAIT_MS,
         dead_wait_min_ms: 0,
         collection_parts_max: COLLECTION_PARTS_MAX,
+        probes_hints: true,
         lives_kept: LIVES_KEPT,
         block_bytes: BLOCK_BYTES,
         fingerprint_key: FingerprintKey([7; 32]),

@@ -18,7 +18,7 @@ use crate::monitor::Monitor;
 use crate::truth::EPOCH_MS;
 
 /// A collection waits at the gate for this many message lives (rule G1).
-const GATE_LIVES: u64 = 5;
+pub(super) const GATE_LIVES: u64 = 5;
 
 impl World {
     /// Records a write of a piece that the network delays until garbage collection may have deleted its chunk.

@@ -15,6 +15,7 @@ use holdfast_core::wire::format::rows::{decode_manifest, decode_part};
 use holdfast_store::MemoryStore;
 
 use crate::checkers::loaded::ReadWatch;
+use crate::checkers::votes::VoteChange;
 use crate::observation::RowChange;
 
 /// An in-memory store that logs its writes until somebody takes the log.
@@ -29,6 +30,10 @@ pub struct RecordingDisk {
     /// The parts of the siblings that its node has replaced as a home. It owes a note of garbage for each (rule D10).
     pub(super) replaced_parts: BTreeSet<PartId>,
     changes: Vec<RowChange>,
+    /// The acceptor states that the present step has written.
+    pub(super) new_votes: Vec<VoteChange>,
+    /// The acceptor states that earlier steps have written, until they are synced.
+    pub(super) unsynced_votes: Vec<VoteChange>,
     new_pieces: Vec<(ChunkId, PieceBody)>,
     /// The chunks of each pending removal, and the stamp under which it began.
     drops: BTreeMap<ChunkToken, (Vec<ChunkId>, LayoutStamp)>,
@@ -189,6 +194,11 @@ impl Storage for RecordingDisk {
             self.reads.written(*space, key);
             if *space == Space::Bodies && value.is_none() {
                 self.note_replaced_body(key, &batch);
+            }
+            if let (Space::Registers, Some(after)) = (space, value) {
+                let before = self.store.get(*space, key).ok().flatten();
+                self.new_votes
+                    .extend(VoteChange::new(seq, key, before.as_deref(), after));
             }
             if *space == Space::ChunkHints {
                 self.hinted.insert(key.clone());

@@ -2,18 +2,16 @@
 
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::node::{Input, Node};
-use holdfast_core::types::garbage::GcRequest;
-use holdfast_core::types::ids::{ChunkId, NodeId};
+use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::{Space, Storage, WriteSeq};
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
-use holdfast_core::wire::format::record::decode_row;
-use holdfast_core::wire::message::{Comparison, Envelope, Message, Refusal, ShardRows, WalkEnd, WritePurpose};
-use holdfast_core::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest};
-use holdfast_core::wire::request::{Answer, ClientRequest, PutOutcome, Request};
+use holdfast_core::wire::message::{Envelope, Message};
+use holdfast_core::wire::request::{Answer, PutOutcome};
 
+use super::situations::note_sent;
 use super::{ClientEvent, Event, Process, RareWork, World};
 use crate::checkers::{Promise, clocks, dots, durable, hosts, layouts};
 use crate::coverage::Situation;
@@ -39,6 +37,7 @@ impl World {
         let (actor, layout, registry) = (node.actor(), node.layout().clone(), node.registry());
         for change in of.disk.take_changes() {
             self.reads.note_change(self.now_us, member, &change);
+            self.rules.note_row(self.now_us, member, &change);
             let homes = (layout.stamp() != LayoutStamp::FOUNDING)
                 .then(|| {
                     monitor
@@ -77,20 +76,10 @@ impl World {
             }
         }
         self.check_chunk_operations(monitor, member, layout.stamp());
+        self.check_rules_after_step(monitor, member);
         let mut loads = Vec::new();
         for effect in effects {
-            if let Effect::Answer(_, Answer::Put(outcome))
-            | Effect::Send(
-                _,
-                Envelope {
-                    message:
-                        Message::ForwardReply {
-                            answer: Answer::Put(outcome),
-                            ..
-                        },
-                    ..
-                },
-            ) = &effect
+            if let Some(outcome) = put_outcome(&effect)
                 && outcome.coordinator == self.ids[member]
             {
                 self.note_put_answered(monitor, member, outcome);
@@ -277,6 +266,7 @@ impl World {
             return;
         };
         monitor.truth.copies[member].synced(synced);
+        self.note_synced_votes(member, synced);
         monitor.trace.mix([self.now_us, member as u64, 1, synced.0]);
         self.aim_damage(monitor, member);
         match &self.members[member].process {
@@ -295,6 +285,7 @@ impl World {
         let found = dots::check_message(&monitor.truth, &envelope);
         monitor.report(self.now_us, Promise::OneDotOneValue, found);
         note_sent(monitor, from, &envelope);
+        self.check_rules_of_message(monitor, from, to, &envelope);
         if matches!(&envelope.message, Message::Write(write) if !write.stands_for.is_empty()) {
             self.contacts[from][to].hinted_us = self.now_us;
         }
@@ -399,6 +390,7 @@ impl World {
         if self.is_gateway(to) {
             return self.gateway_receives(monitor, from, envelope);
         }
+        self.note_for_rules(from, to, &envelope.message);
         self.feed(monitor, to, Input::Peer(self.id_of(from), envelope));
     }
 
@@ -454,108 +446,18 @@ impl World {
     }
 }
 
-/// Counts the situations that an input shows.
-pub(super) fn note_input(world: &World, monitor: &mut Monitor, member: usize, input: &Input) {
-    monitor.trace.line(world.now_us, || match input {
-        Input::Peer(..) | Input::Datagram(..) | Input::Synced(_) | Input::Timer => {
-            format!("n{member} takes {}", trace_text::input_kind(input))
-        }
-        _ => format!("n{member} takes {}", trace_text::input(input)),
-    });
-    let request = match input {
-        Input::Client(_, request) => request,
-        Input::Peer(_, envelope) => match &envelope.message {
-            Message::Forward { request, .. } => request,
-            Message::CompareReply { result: Ok(result), .. } => {
-                let reached = match result {
-                    Comparison::Equal => Situation::ComparisonEqual,
-                    Comparison::Pieces(_) => Situation::ComparisonInPieces,
-                    Comparison::Rows(_) => Situation::ComparisonDiffered,
-                };
-                return monitor.coverage.note(reached);
-            }
-            Message::ListReply { result: Ok(shards), .. } => {
-                let cut = |shard: &&ShardRows| {
-                    matches!(
-                        shard,
-                        ShardRows::Rows {
-                            end: WalkEnd::Cut(_),
-                            ..
-                        }
-                    )
-                };
-                return monitor
-                    .coverage
-                    .add(Situation::ListReplyCut, shards.iter().filter(cut).count() as u64);
-            }
-            _ => return,
+/// The outcome of a put that an effect reports, to a client or to the member that has forwarded the put.
+fn put_outcome(effect: &Effect) -> Option<&PutOutcome> {
+    match effect {
+        Effect::Answer(_, Answer::Put(outcome)) => Some(outcome),
+        Effect::Send(_, envelope) => match &envelope.message {
+            Message::ForwardReply {
+                answer: Answer::Put(outcome),
+                ..
+            } => Some(outcome),
+            _ => None,
         },
-        _ => return,
-    };
-    note_request(world, monitor, member, request);
-}
-
-fn note_request(world: &World, monitor: &mut Monitor, member: usize, request: &ClientRequest) {
-    let Request::Put(_) = &request.what else { return };
-    let Some(write) = monitor.truth.write_of(request.request) else {
-        return;
-    };
-    if monitor.truth.write(write).dots.is_empty() {
-        return;
-    }
-    let row = monitor.truth.of(monitor.truth.write(write).key).place.row_key();
-    let row = world.members[member].disk.get(Space::Rows, &row).ok().flatten();
-    let record = row.and_then(|row| decode_row(row).ok());
-    if record.is_some_and(|(_, record)| record.find_request(request.request).is_some()) {
-        monitor.coverage.note(Situation::RetryRecognised);
-    }
-}
-
-/// Counts the situations that a message shows.
-fn note_sent(monitor: &mut Monitor, from: usize, envelope: &Envelope) {
-    match &envelope.message {
-        Message::Write(write) if write.purpose == WritePurpose::Repair => monitor.coverage.note(Situation::RepairSent),
-        Message::WriteReply {
-            result: Err(Refusal::DiskFull),
-            ..
-        }
-        | Message::WriteChunkReply {
-            result: Err(Refusal::DiskFull),
-            ..
-        }
-        | Message::RoundReply {
-            result: Err(Refusal::DiskFull),
-            ..
-        } => monitor.coverage.note(Situation::FullDisksMet),
-        Message::WriteChunk { stands_for, .. } if !stands_for.is_empty() => {
-            monitor.coverage.note(Situation::ChunksHandedOff);
-        }
-        Message::Piece { ask, .. } if matches!(**ask, PieceRequest::Survey { .. }) => {
-            monitor.coverage.note(Situation::SurveyQuestions);
-        }
-        Message::PieceReply { reply, .. } if matches!(**reply, PieceReply::Made(_, MakeOutcome::Short)) => {
-            monitor.coverage.note(Situation::ShortChunksMet);
-        }
-        Message::GcRequest {
-            ask: GcRequest::Remove(ranges),
-            ..
-        } => {
-            for range in ranges {
-                let [from, to] = [range.from, range.to].map(|index| ChunkId {
-                    part: range.part,
-                    index,
-                });
-                let chunks = monitor.chunks.by_id.range_mut(from..to);
-                chunks.for_each(|(_, chunk)| chunk.is_collected = true);
-            }
-        }
-        Message::Forward { request, .. } => {
-            monitor.coverage.note(Situation::Forwarded);
-            if !monitor.forwards.insert((from, request.request)) {
-                monitor.coverage.note(Situation::ForwardRetried);
-            }
-        }
-        _ => {}
+        _ => None,
     }
 }
 

@@ -132,7 +132,10 @@ impl World {
                 monitor.report(self.now_us, Promise::FailedDiskReplaced, found);
             }
             ClusterEvent::ClockOff { .. } => monitor.coverage.note(Situation::ClocksOff),
-            ClusterEvent::Filled => monitor.coverage.note(Situation::DisksFilled),
+            ClusterEvent::Filled => {
+                monitor.coverage.note(Situation::DisksFilled);
+                self.check_refill(monitor, member);
+            }
             ClusterEvent::RegisterDamaged { .. } => monitor.coverage.note(Situation::RegistersDamaged),
             ClusterEvent::Rejoined => monitor.coverage.note(Situation::Rejoins),
             ClusterEvent::GateHeld { .. } => monitor.coverage.note(Situation::BarriersHeld),

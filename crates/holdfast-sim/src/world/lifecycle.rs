@@ -63,6 +63,7 @@ impl World {
             // A full disk must not begin a collection in a run whose gates would outlast it.
             dead_wait_min_ms: if self.plan.forgets() { 0 } else { DEAD_WAIT_MS },
             collection_parts_max: COLLECTION_PARTS_FEW,
+            probes_hints: self.plan.seed.is_multiple_of(2),
             lives_kept: LIVES_KEPT_FEW,
             block_bytes: self.plan.block_bytes(),
             fingerprint_key: FingerprintKey([7; 32]),
@@ -73,6 +74,7 @@ impl World {
             planted: self.planted,
         };
         of.incarnation += 1;
+        self.rules.note_start(self.now_us, member);
         of.disk.store.set_block_bytes(config.block_bytes);
         match Node::start(config, &mut of.disk) {
             Ok((node, until)) => {

@@ -13,7 +13,8 @@ use holdfast_core::wire::load::{Load, LoadToken};
 use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_store::LoadedRows;
 
-use super::effects::{DISK_US_MAX, note_input};
+use super::effects::DISK_US_MAX;
+use super::situations::note_input;
 use super::{Event, Process, World};
 use crate::checkers::Promise;
 use crate::exemptions::Exemption;

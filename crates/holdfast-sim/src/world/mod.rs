@@ -36,6 +36,8 @@ mod reads;
 mod recovery;
 mod rollback;
 mod rot;
+mod rules;
+mod situations;
 mod wide_area;
 
 use std::collections::BTreeMap;
@@ -159,6 +161,7 @@ pub struct World {
     /// By process and peer, the gateway included.
     contacts: Vec<Vec<reach::Contact>>,
     reads: reads::ReadEvidence,
+    rules: rules::RuleEvidence,
     /// The completions of disk operations that hang.
     hanging: Vec<Event>,
     outage: outage::Outage,
@@ -229,6 +232,7 @@ impl World {
             uplinks_at_us: None,
             contacts: vec![vec![reach::Contact::default(); ids.len() + 1]; ids.len() + 1],
             reads: reads::ReadEvidence::default(),
+            rules: rules::RuleEvidence::new(ids.len()),
             hanging: Vec::new(),
             outage: outage::Outage::default(),
             absence: absence::Absence::default(),

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use holdfast_core::layout::{Layout, Member, MemberRole};
 use holdfast_core::types::erasure::{Piece, PieceBody};
 use holdfast_core::types::ids::{ChunkId, NodeId};
-use holdfast_core::types::storage::ChunkToken;
+use holdfast_core::types::storage::{ChunkToken, Space};
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request, WriteFault};
 use holdfast_store::memory::MemoryPiece;
 
+use super::disk::names_chunk;
 use super::reach::RECOVERED_US;
-use super::{InFlight, SimulatedMachine, World};
+use super::{InFlight, Process, SimulatedMachine, World};
 use crate::checkers::budget::MachineSet;
 use crate::checkers::hosts::HOSTS_OF_RAISED_DEFAULT;
 use crate::checkers::{Promise, pieces};
@@ -185,6 +186,16 @@ impl World {
             };
             if body.piece != Piece::Copy {
                 monitor.chunks.coded_buckets.insert(chunk.settings.id);
+            }
+            let of = &self.members[member];
+            let is_listed = |space| of.disk.store.rows(space).any(|(key, _)| names_chunk(key, id));
+            if let Process::Up(node) = &of.process
+                && chunk.placement(node.layout()).piece_of(of.id) != Some(body.piece)
+                && ![Space::Strays, Space::ChunkHints].into_iter().any(is_listed)
+            {
+                let what = format!("n{member} stores a stray of {id:?} without a hint or a row of its worklist");
+                monitor.violated(self.now_us, Promise::StraysListed, what);
+                continue;
             }
             let found = pieces::check_new(chunk, &body).map(|what| format!("n{member} {what}"));
             let is_mended = |wrong: &PieceBody| body != *wrong && body.piece == wrong.piece;

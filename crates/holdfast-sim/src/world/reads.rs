@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use holdfast_core::layout::N_ALL;
+use holdfast_core::layout::{Layout, N_ALL};
 use holdfast_core::types::bucket::{BucketSettings, Copies};
 use holdfast_core::types::content::AmendedHeader;
 use holdfast_core::types::context::Context;
@@ -21,8 +21,9 @@ use holdfast_store::LoadedRows;
 
 use super::World;
 use super::reach::{Contact, Obstacle};
-use crate::checkers::Promise;
 use crate::checkers::current::Shown;
+use crate::checkers::{Promise, witnesses};
+use crate::coverage::Situation;
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::observation::RowChange;
@@ -104,6 +105,10 @@ impl ReadEvidence {
     }
 }
 
+fn is_one_machine(layout: &Layout) -> bool {
+    (layout.serving()).all(|one| layout.serving().all(|other| one.host == other.host))
+}
+
 impl World {
     pub(super) fn note_sloppy_request(&mut self, token: ClientToken, request: &ClientRequest) {
         let mut settings = match &request.what {
@@ -146,13 +151,9 @@ impl World {
                 let version = (get.version).or((!get.settings.versioning.has_versions()).then_some(VersionId::NULL));
                 if !got.stand_ins.is_empty() {
                     let place = Place::of(&get.settings, &get.key.key, self.layout.partition_bits());
-                    self.check_homes_first(
-                        monitor,
-                        reader,
-                        &open,
-                        &place.of_version(version.unwrap_or_default()),
-                        got,
-                    );
+                    let place = place.of_version(version.unwrap_or_default());
+                    self.check_homes_first(monitor, reader, &open, &place, got);
+                    self.check_absence_proven(monitor, reader, &open, &place, got);
                 }
                 let shown = match version {
                     Some(version) => Shown::Version(version, got.record.clone()),
@@ -303,6 +304,36 @@ impl World {
             let what = format!("n{reader} answers {id} of {key:?} by a stand-in, without its home n{home}");
             monitor.report_unless(self.now_us, Promise::HomesFirst, Some(what), excuse);
         }
+    }
+
+    /// Checks a get that had no quorum of homes, and no hint to answer from (rule Q6).
+    fn check_absence_proven(
+        &self,
+        monitor: &mut Monitor,
+        reader: usize,
+        read: &OpenRequest,
+        place: &Place,
+        got: &GetOutcome,
+    ) {
+        let of = &self.members[reader];
+        let layout = of.layout.as_ref().unwrap_or(&self.layout);
+        let (homes, r) = self.read_quorum(reader, read.settings, place);
+        let has_answered = |member: &usize| got.clocks.iter().any(|(node, _)| *node == self.ids[*member]);
+        let heard = Vec::from_iter(homes.iter().copied().filter(has_answered));
+        let has_hint = |member: usize| self.has_had_hint(member, place, &got.preference_list, read.begun_us);
+        let has_other_homes = layout.is_joint() || of.adopted_us >= read.begun_us;
+        if heard.len() >= r || has_other_homes || is_one_machine(layout) || (0..self.members.len()).any(has_hint) {
+            return;
+        }
+        monitor.coverage.note(Situation::AbsencesProven);
+        let found = witnesses::check(&self.rules.sightings, &homes, &heard, read.begun_us);
+        let found = found.map(|why| {
+            format!(
+                "n{reader} answers {} of {:?}, but {why}",
+                read.request.request, place.key
+            )
+        });
+        monitor.report(self.now_us, Promise::AbsenceProven, found);
     }
 
     /// Whether a member's disk has refused to load this key since then, or rows of its shard have rotted on it.
@@ -483,10 +514,7 @@ impl World {
             Some(Exemption::OlderHintServed)
         } else if !homes.iter().any(is_heard) {
             None
-        } else if layout
-            .serving()
-            .all(|one| layout.serving().all(|other| one.host == other.host))
-        {
+        } else if is_one_machine(layout) {
             Some(Exemption::SingleMachineServes)
         } else if 2 * heard.len() < layout.serving().count() {
             None

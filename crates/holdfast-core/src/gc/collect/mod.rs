@@ -323,7 +323,8 @@ impl CollectOp {
             // depend on it: the gate asks about every partition in which garbage is deleted.
             let (layout, me, n_max) = (step.layout(), step.me(), step.buckets().n_max());
             let all = (0..layout.partition_count()).map(|number| Partition(number as u16));
-            all.filter(|partition| layout.is_home(me, *partition, n_max)).collect()
+            all.filter(|partition| step.config().probes_hints && layout.is_home(me, *partition, n_max))
+                .collect()
         } else {
             self.gate.partitions().iter().copied().collect()
         };
@@ -426,7 +427,10 @@ impl CollectOp {
 
     /// Handles a member's report of its hints. Garbage in partitions for which it holds hints, or held one during the
     /// wait at the gate, is left to a later pass.
-    fn note_hints(&mut self, step: &mut GcStep<'_>, node: NodeId, held: HintsHeld) -> Result<(), GcBlocker> {
+    fn note_hints(&mut self, step: &mut GcStep<'_>, node: NodeId, mut held: HintsHeld) -> Result<(), GcBlocker> {
+        if self.stage != Stage::Probe && step.is_planted(Planted::HeldHintsPassGate) {
+            held.partitions.iter_mut().for_each(|(_, holds, _)| *holds = false);
+        }
         check_clock(step, &held)?;
         self.gate.time_answer(step, node);
         let is_holder = match self.stage {

@@ -262,7 +262,12 @@ impl Acceptor<'_> {
         let newer = state.as_mut().ok().filter(|state| round.ballot >= state.committed);
         let newer = newer.map(|state| {
             state.n = round.n;
-            state.promised = state.promised.max(round.ballot);
+            let promised = if self.is_planted(Planted::PromiseLoweredByCommit) {
+                state.accepted
+            } else {
+                state.promised
+            };
+            state.promised = promised.max(round.ballot);
             state.accepted = state.accepted.max(round.ballot);
             state.committed = round.ballot;
             state.committed_tick = round_tick(proposal.copy.record.context());

@@ -25,6 +25,7 @@ use crate::types::bucket::Copies;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::{ActorId, BucketId, NodeId, Partition, SYSTEM_BUCKET, Tick};
 use crate::types::member::facts::Trust;
+use crate::types::planted::Planted;
 use crate::types::quorum::majority;
 use crate::types::storage::{Batch, WriteSeq};
 use crate::wire::effect::Effect;
@@ -469,7 +470,8 @@ impl Disk<'_> {
             let homes = layout.old_homes(partition, n).filter(|home| !is_lost || *home != me);
             let (copied, left): (Vec<_>, Vec<_>) =
                 homes.partition(|home| *home == me || self.state.filled_from.contains(home));
-            if copied.len() < layout.sources_needed(n) {
+            let is_one_enough = !is_lost && !copied.is_empty() && self.is_planted(Planted::FilledFromOneHome);
+            if copied.len() < layout.sources_needed(n) && !is_one_enough {
                 sources.extend(left);
             }
         }

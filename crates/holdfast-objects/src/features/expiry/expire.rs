@@ -210,7 +210,9 @@ pub(crate) async fn expire_noncurrent(
             return Ok(false);
         }
     }
-    if !confirm(successor.rank.version).await?.has_rank(successor.rank) {
+    if !object.backend.client.is_planted(Planted::SuccessorUnread)
+        && !confirm(successor.rank.version).await?.has_rank(successor.rank)
+    {
         return Ok(false);
     }
     let evidence = Evidence {

@@ -1,0 +1,219 @@
+//! Shows messages and disk writes to the checkers of single rules.
+//!
+//! Most broken rules lose data only after a rare coincidence, which few seeds bring about. These checkers report the broken
+//! rule at once.
+
+use holdfast_core::types::garbage::{GcReply, GcRequest};
+use holdfast_core::types::place::Place;
+use holdfast_core::types::storage::{Space, WriteSeq};
+use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
+use holdfast_core::wire::message::{Envelope, Message};
+use holdfast_core::wire::round_message::{RoundReply, RoundRequest};
+
+use super::chunks::GATE_LIVES;
+use super::{Process, World};
+use crate::checkers::Promise;
+use crate::checkers::choices::Choices;
+use crate::checkers::fills::Fills;
+use crate::checkers::gates::Gates;
+use crate::checkers::votes::SyncedVotes;
+use crate::checkers::witnesses::Sighting;
+use crate::coverage::Situation;
+use crate::factors::Feature;
+use crate::monitor::Monitor;
+use crate::observation::RowChange;
+
+/// A gate may be this much shorter in true time, in percent, because the collector's clock drifts.
+const GATE_DRIFT_PERCENT: u64 = 5;
+
+/// What the world remembers in order to judge single rules.
+pub(super) struct RuleEvidence {
+    votes: SyncedVotes,
+    gates: Gates,
+    /// By member and peer.
+    pub(super) sightings: Vec<Vec<Sighting>>,
+    /// By member.
+    fills: Vec<Fills>,
+    choices: Choices,
+}
+
+impl RuleEvidence {
+    pub(super) fn new(members: usize) -> Self {
+        Self {
+            votes: SyncedVotes::default(),
+            gates: Gates::default(),
+            sightings: vec![vec![Sighting::default(); members]; members],
+            fills: vec![Fills::default(); members],
+            choices: Choices::default(),
+        }
+    }
+
+    /// Forgets what the member's last process has observed.
+    pub(super) fn note_start(&mut self, now_us: u64, member: usize) {
+        self.sightings[member]
+            .iter_mut()
+            .for_each(|sighting| sighting.restart(now_us));
+        self.fills[member] = Fills::default();
+    }
+
+    pub(super) fn note_row(&mut self, now_us: u64, member: usize, change: &RowChange) {
+        if change.space == Space::Hints
+            && (change.before.is_some() || change.after.is_some())
+            && let Some((place, _)) = Place::parse(&change.key)
+        {
+            self.gates.note_hint(now_us, member, place.partition);
+        }
+    }
+}
+
+impl World {
+    /// Checks the votes that a member has written in a step, and notes which peers it now takes for up.
+    pub(super) fn check_rules_after_step(&mut self, monitor: &mut Monitor, member: usize) {
+        let of = &mut self.members[member];
+        for vote in std::mem::take(&mut of.disk.new_votes) {
+            monitor.report(self.now_us, Promise::VotesKept, vote.check(member));
+            of.disk.unsynced_votes.push(vote);
+        }
+        if let Process::Up(node) = &of.process {
+            for (sighting, peer) in self.rules.sightings[member].iter_mut().zip(&self.ids) {
+                sighting.observe(self.now_us, node.is_up(*peer));
+            }
+        }
+    }
+
+    pub(super) fn note_synced_votes(&mut self, member: usize, synced: WriteSeq) {
+        let unsynced = &mut self.members[member].disk.unsynced_votes;
+        for vote in unsynced.extract_if(.., |vote| vote.seq <= synced) {
+            self.rules.votes.note(self.ids[member], vote);
+        }
+    }
+
+    /// Notes a message that reaches a member.
+    pub(super) fn note_for_rules(&mut self, from: usize, to: usize, message: &Message) {
+        match message {
+            Message::CompareReply { result: Ok(_), .. } => self.rules.sightings[to][from].note_comparison(),
+            Message::RoundReply {
+                result: Ok(RoundReply::Page(page)),
+                ..
+            } if page.next.is_none() => {
+                if let Process::Up(node) = &self.members[to].process {
+                    self.rules.fills[to].note_last_page(node.layout().stamp(), self.ids[from]);
+                }
+            }
+            Message::LayoutReply {
+                op,
+                result: Ok(LayoutReply::Vote(vote)),
+            } => {
+                if let Some(accepted) = &vote.accepted {
+                    self.rules.choices.note_promise(to, *op, accepted);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks a member that says that it has refilled its lost disk. After a rollback, the operator may give up a refill.
+    pub(super) fn check_refill(&self, monitor: &mut Monitor, member: usize) {
+        if let Process::Up(node) = &self.members[member].process
+            && !self.plan.uses(Feature::Rollback)
+        {
+            let copies = Vec::from_iter(node.registry().buckets().map(|bucket| bucket.settings.copies()));
+            let found = self.rules.fills[member].check_refill(node.layout(), self.ids[member], &copies);
+            monitor.report(self.now_us, Promise::RefillComplete, found);
+        }
+    }
+
+    /// Checks a message that a member sends.
+    pub(super) fn check_rules_of_message(&mut self, monitor: &mut Monitor, from: usize, to: usize, sent: &Envelope) {
+        let Some(of) = self.members.get(from) else { return };
+        let Process::Up(node) = &of.process else { return };
+        let (now_us, layout, rules) = (self.now_us, node.layout(), &mut self.rules);
+        // A step may change the layout after it has sent a message, and a reply may wait for a sync.
+        let is_current = (sent.header.era, sent.header.epoch) == (layout.stamp().era, layout.epoch());
+        match &sent.message {
+            Message::Round { op, ask } if is_current => {
+                monitor.report(now_us, Promise::MajorityVoted, rules.votes.check_request(layout, ask));
+                if let RoundRequest::Accept(round, proposal) = &**ask {
+                    rules.votes.note_accept(from, *op, round);
+                    monitor.report(
+                        now_us,
+                        Promise::ReceiptsKept,
+                        rules.votes.check_receipts(layout, round, proposal),
+                    );
+                }
+            }
+            Message::RoundReply {
+                op,
+                result: Ok(RoundReply::Stored),
+            } => monitor.report(now_us, Promise::VotesSynced, rules.votes.check_stored(of.id, to, *op)),
+            Message::Layout { op, ask } => match &**ask {
+                LayoutRequest::Digests(space, _) => {
+                    rules.fills[from].note_question(layout.stamp(), self.ids[to], *space)
+                }
+                LayoutRequest::Prepare(ballot) => rules.choices.note_prepare(from, *op, *ballot),
+                LayoutRequest::Accept(ballot, next) => {
+                    monitor.report(
+                        now_us,
+                        Promise::ProposalContinued,
+                        rules.choices.check_proposal(from, *ballot, next),
+                    );
+                }
+                _ => {}
+            },
+            Message::LayoutReply {
+                result: Ok(LayoutReply::Report(report)),
+                ..
+            } if is_current && report.is_filled && layout.is_joint() => {
+                let (fills, copies) = (
+                    &rules.fills[from],
+                    &Vec::from_iter(report.copies.iter().map(|n| (*n).into())),
+                );
+                monitor.report(
+                    now_us,
+                    Promise::FilledFirst,
+                    fills.check_new_home(layout, of.id, copies),
+                );
+                monitor.report(
+                    now_us,
+                    Promise::AllSpacesFilled,
+                    fills.check_spaces(layout, of.id, copies),
+                );
+            }
+            Message::GcReply {
+                result: Ok(GcReply::Hints(held)),
+                ..
+            } => {
+                for (place, _) in of
+                    .disk
+                    .store
+                    .rows(Space::Hints)
+                    .filter_map(|(key, _)| Place::parse(key))
+                {
+                    rules.gates.note_hint(now_us, from, place.partition);
+                }
+                let gate_us = GATE_LIVES * self.plan.message_life_ms * 10 * (100 - GATE_DRIFT_PERCENT);
+                let partitions = held.partitions.iter().map(|(partition, ..)| *partition);
+                rules.gates.note_answer(now_us, (to, from), partitions, gate_us);
+            }
+            Message::GcRequest {
+                ask: GcRequest::Tombstones(asked),
+                ..
+            } => asked
+                .iter()
+                .for_each(|one| rules.gates.note_question(now_us, from, one)),
+            Message::GcRequest {
+                ask: GcRequest::Erase(erased),
+                ..
+            } if is_current => {
+                let is_other = |member: &usize| *member != from && layout.role(self.ids[*member]).is_some();
+                let others = Vec::from_iter((0..self.ids.len()).filter(is_other));
+                let found = erased
+                    .iter()
+                    .find_map(|one| rules.gates.check_erase(from, one, &others));
+                monitor.coverage.note(Situation::GatesJudged);
+                monitor.report(now_us, Promise::GateHeld, found);
+            }
+            _ => {}
+        }
+    }
+}
