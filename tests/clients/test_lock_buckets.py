@@ -148,11 +148,13 @@ def test_settings_that_contradict_versions_are_refused(operator):
 
 
 def test_a_lock_bucket_is_made_while_a_member_is_down_and_last_resorts_name_it(operator):
-    operator.s3.create_bucket(Bucket="plain")
     operator.kill(2)
+    operator.s3.create_bucket(Bucket="plain")
     operator.create_lock_bucket("vault")
+    assert [operator.store_format(node) for node in range(3)] == ["2", "2", "1"]
     assert "Locked versions may be lost in vault." in operator.run("cluster", "remove", "node-2", "--give-up", "--dry-run")
     operator.start(2)
+    until(lambda: operator.store_format(2) == "2")
     operator.kill(1, 2)
     assert "Locked versions may be lost in vault." in operator.run("cluster", "remove", "node-1", "node-2", "--force", "--dry-run")
 

@@ -241,7 +241,7 @@ class BucketConfiguration(TypedDict):
 
 
 class BucketDefaults(TypedDict):
-    """What holds for the buckets that say nothing else"""
+    """The cluster's defaults for buckets that have no setting of their own"""
     admin_apis: bool
     cors_origins: list[str]
     drop_leading_slashes: bool
@@ -448,7 +448,7 @@ class ChangeRequest(TypedDict):
 
 
 class FailureTolerance(TypedDict):
-    """Any so many nodes, or else hosts, or else zones, may fail while all buckets serve. Members that are down have been subtracted"""
+    """How many more nodes, hosts or zones (as alternatives) may fail while all buckets still serve requests"""
     hosts: int
     nodes: int
     zones: int
@@ -467,13 +467,13 @@ class PreviewedBucket(TypedDict):
 
 
 class ByteBounds(TypedDict):
-    """Small objects keep copies, and only the number and the total size of a bucket's objects are known"""
+    """Bounds of a bucket's disk space. Small objects are not erasure coded, and their share of the bytes is unknown"""
     max: int
     min: int
 
 
 class ConvertedBucket(TypedDict):
-    """A bucket that gets another code"""
+    """A bucket that gets another erasure code"""
     disk_bytes: NotRequired[ByteBounds | None]
     disk_bytes_before: NotRequired[ByteBounds | None]
     erasure: str
@@ -512,7 +512,7 @@ PlannedMove = TypedDict("PlannedMove", {"bytes": int, "from": str, "partitions":
 
 
 class ChangePreview(TypedDict):
-    """What a change would do. Bytes and times are estimates"""
+    """What a layout change would do. Bytes and times are estimates"""
     balance: float
     buckets: list[PreviewedBucket]
     bytes: int
@@ -531,7 +531,7 @@ class ChangePreview(TypedDict):
 
 
 class ChangePreviewed(TypedDict):
-    """A change that would be accepted now"""
+    """A layout change that would be accepted now, with its preview"""
     change: ChangeRequest
     preview: ChangePreview
     status: Success
@@ -1178,7 +1178,7 @@ class Retention(TypedDict):
 
 
 class Lock(TypedDict):
-    """What protects a version"""
+    """The object lock of a version: its retention and legal hold"""
     bucket: str
     key: str
     legal_hold: bool
@@ -1386,12 +1386,12 @@ class ObjectTags(TypedDict):
 
 
 class OrderPass(TypedDict):
-    """Begins a pass now, in place of one that is under way"""
+    """Starts a replication pass now, in place of one that is under way"""
     prune_max: NotRequired[int]
 
 
 class OrderedPass(TypedDict):
-    """A pass was ordered. It has ended when `last_pass` has this number or a higher one"""
+    """A requested replication pass. It has ended when `last_pass` has this `order` or a higher one"""
     order: int
     status: Success
 
@@ -1430,7 +1430,7 @@ class BucketLoad(TypedDict):
 
 
 class RoomForecast(TypedDict):
-    """How long the room lasts"""
+    """How long the free capacity lasts"""
     bytes_per_day: NotRequired[int | None]
     days_left: NotRequired[float | None]
     message: str
@@ -1502,7 +1502,7 @@ class OwnershipAnswer(TypedDict):
 
 
 class OwnershipChange(TypedDict):
-    """Exactly one of the fields"""
+    """A change of a bucket's owner or access settings. Exactly one field must be set"""
     acl: NotRequired[dict[str, list[str]] | None]
     object_ownership: NotRequired[str | None]
     public_access_block: NotRequired[list[str] | None]
@@ -1587,7 +1587,7 @@ class ProviderConfig(TypedDict):
 
 
 class ProviderList(TypedDict):
-    """All providers, or the one that was set, by name"""
+    """All OpenID Connect providers, or the one that was set, by name"""
     providers: dict[str, ProviderConfig]
     status: Success
     warnings: list[str]
@@ -1637,8 +1637,8 @@ FindingKind: TypeAlias = Literal[
     "empty_slots", "clock_off", "clock_jumped", "event_queue_full", "maintenance", "changing", "copies_missing", "fragments_missing",
     "catching_up", "writes_waiting", "strays_stay", "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped",
     "replication_behind", "policy_unenforced", "import_stalled", "import_outdated", "restore_unfinished", "backup_old", "disk_low",
-    "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy", "shared_drive",
-    "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+    "disk_size_unknown", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy",
+    "shared_drive", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
 ]
 
 
@@ -1679,7 +1679,7 @@ class Recovery(TypedDict):
 
 
 class RecoveryRequest(TypedDict):
-    """Accepts a proposal"""
+    """Accepts a recovery proposal"""
     admit: NotRequired[bool]
     give_up: NotRequired[bool]
     id: str
@@ -1815,7 +1815,7 @@ class WaitingWrite(TypedDict):
 
 
 class ReplicationLedger(TypedDict):
-    """What the target of a bucket may lack. Of several pages, the last one has the valid times and failed keys"""
+    """The writes that a bucket's replication target may lack. Only the last page has valid times and failed keys"""
     failed_keys: list[str]
     has_passed: bool
     next: NotRequired[str | None]
@@ -1928,7 +1928,7 @@ RewindAction: TypeAlias = Literal["restore", "undelete", "delete"]
 
 
 class RewindChange(TypedDict):
-    """A key that differs from what it was"""
+    """A key whose current state differs from its state at the time to which the bucket is rewound"""
     action: RewindAction
     key: str
     modified: str
@@ -2145,7 +2145,7 @@ class TopLoad(TypedDict):
 
 
 class Undeleted(TypedDict):
-    """An object that exists again"""
+    """An object that was undeleted"""
     bucket: str
     copied: bool
     key: str
@@ -2350,7 +2350,7 @@ class RefillProgress(TypedDict):
 
 
 class RegisteredWith(TypedDict):
-    """The member that another one registered with. The founder registered with itself"""
+    """The member through which another one joined the cluster. The founder names itself"""
     id: str
     name: str
     address: str

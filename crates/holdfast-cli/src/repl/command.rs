@@ -84,8 +84,8 @@ pub const COMMANDS: &[CommandInfo] = &[
         count: (2, MANY),
         argument_kinds: &[ArgumentKind::Key],
         summary: "save a text under a new key, and print which nodes have it",
-        details: "Fails if the key exists, and names the nodes that have it. It checks first and writes then: if two shells save \
-                  the same key at the same moment, both may succeed, and the later write counts. The first `save` creates the \
+        details: "Fails if the key exists, and names the nodes that have it. Of two shells that save the same key \
+                  at the same moment, one succeeds. Both may succeed only if the cluster cannot take a conditional write. The first `save` creates the \
                   default bucket.",
     },
     CommandInfo {

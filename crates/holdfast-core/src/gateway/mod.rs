@@ -440,7 +440,7 @@ impl GatewayDispatch<'_> {
                 self.route(op, pending);
             }
             RequestStage::Forwarding(attempt) => {
-                if let Some(node) = attempt.unleased() {
+                if let Some(node) = attempt.home_without_go_ahead() {
                     self.gateway.known_nodes.unanswered(self.now, node);
                 }
                 self.forward(op, pending);

@@ -18,7 +18,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::cluster::TestDirectory;
-use crate::gateway::{alone, connected};
+use crate::gateway::alone;
 use crate::registry::{config, founded, founded_all, key, start, start_when_free};
 
 const LEASE: Duration = Duration::from_secs(2);
@@ -284,16 +284,5 @@ async fn a_node_that_has_restarted_confirms_nothing_for_one_lease() {
     let node = start_when_free(|| config(data.clone(), identity.clone()), &listener).await;
     change_and_read(node.client(), &[], "new").await;
     assert!(stopped_at.elapsed() >= LEASE);
-    stop(&[node]).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_gateway_of_an_earlier_release_makes_changes_wait() {
-    let scratch = TestDirectory::new();
-    let (node, address, token) = alone(&scratch).await;
-    let (_gateway, mut told) = connected(&request_admission(address, &token, 600).await.expect("admitted"));
-    assert_eq!(told.recv().await, Some(None), "it is connected");
-    assert!(!change_and_read(node.client(), &[], "new").await);
-    assert!(told.try_recv().is_err(), "it gets no message that it cannot decode");
     stop(&[node]).await;
 }

@@ -46,6 +46,7 @@ mod tests {
         };
         let layout = Layout::new([(1, "a"), (2, "a"), (3, "b")].map(member).into(), 0);
         let peer = |id| PeerStatus {
+            is_too_old: false,
             id: NodeId(id),
             up: true,
             is_one_way: false,

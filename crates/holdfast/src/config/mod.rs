@@ -38,7 +38,7 @@ use serde::{Deserialize, Serialize};
 pub use bootstrap::{BootstrapMode, Credential};
 pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, unknown_variables};
 pub use provisioning::{BucketDirectories, DirectoryImport, ImportReceipt, Provisioning, PublicBucket, WebhookTarget};
-pub use resolve::{AUTHORITY_FILE, AUTO_TLS_FILE, DEFAULT_ZONE, NODE_PORT, SECRET_BYTES_MIN, resolve};
+pub use resolve::{AUTHORITY_FILE, AUTO_TLS_FILE, NODE_PORT, SECRET_BYTES_MIN, resolve};
 pub use served_ports::ServedPorts;
 pub use settings::{LogFormat, LostDiskAction, NodeSettings};
 pub use worker::{DiskPosition, name_with_suffix};

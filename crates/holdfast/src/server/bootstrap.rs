@@ -14,7 +14,7 @@ use holdfast_terminal::local_node::is_loopback;
 use tracing::{info, warn};
 
 use crate::advice::AdvisedError;
-use crate::config::{BootstrapMode, DEFAULT_ZONE, LostDiskAction, ServerConfig};
+use crate::config::{BootstrapMode, LostDiskAction, ServerConfig};
 use crate::server::data_dir::DataDir;
 use crate::server::worker::{NodeProgress, Worker};
 use crate::server::{JOIN_TOKEN_FILE, NodeListener, admission, secrets, supervisor};

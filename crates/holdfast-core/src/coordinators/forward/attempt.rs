@@ -153,7 +153,7 @@ impl ForwardAttempt {
     }
 
     /// The home to which the write is currently forwarded, unless that home has been granted a go-ahead.
-    pub(crate) fn unleased(&self) -> Option<NodeId> {
+    pub(crate) fn home_without_go_ahead(&self) -> Option<NodeId> {
         self.current.filter(|_| self.go_ahead_until_us == 0)
     }
 

@@ -248,7 +248,7 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         if step.now().mono_us >= self.attempt.deadline_us() {
             return self.fail(step, true, WriteFault::TimedOut { needed: 1, synced: 0 });
         }
-        if let Some(home) = self.attempt.unleased() {
+        if let Some(home) = self.attempt.home_without_go_ahead() {
             step.note_unanswered(&[home], self.attempt.asked_us());
         }
         if self.attempt.has_tried_all(LAPS_BEFORE_STANDING_IN) && self.may_stand_in && !self.defers_to_other_home(step)

@@ -35,7 +35,7 @@ fn a_write_gives_each_home_its_fragment_and_nothing_else() {
 #[test]
 fn the_timeout_of_the_homes_begins_after_the_encoding_and_ends_by_half_of_the_deadline() {
     for (encoding_ms, homes_ms, fallbacks) in [
-        (4_000, 2_000, 0),
+        (4_950, 100, 0),
         (9_000, 0, 0),
         (0, 5_500, 1),
         (13_000, 2_500, 1),
