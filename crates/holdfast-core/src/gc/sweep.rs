@@ -22,6 +22,7 @@ use crate::gc::recheck::Recheck;
 use crate::gc::requests::{GcRequests, homes_to_ask};
 use crate::gc::unswept::Unswept;
 use crate::gc::{GcLayer, GcStep};
+use crate::layout::Member;
 use crate::replica::chunks::span::ChunkSpan;
 use crate::replica::garbage::{PartSeen, abandoned_key};
 use crate::replica::parts::Parts;
@@ -34,10 +35,10 @@ use crate::types::member::facts::Trust;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::storage::{Space, StoredChunk};
-use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
+use crate::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5};
 
 /// The most chunk headers that the sweep for unreferenced chunks reads between two pauses.
 const HEADERS_AT_ONCE: usize = 128;
@@ -211,11 +212,14 @@ impl SweepOp {
 
     fn add_to_batch(&mut self, step: &mut GcStep<'_>, chunks: Vec<StoredChunk>) {
         let has_passed = has_passed(step);
+        // Without codes, a home of release 0.4.0 confirms a damaged copy, so a stand-in would drop its good one (rule E6).
+        let is_upgraded = |member: &Member| step.membership().is_known_to_have(member.id, LEVEL_OF_0_5);
+        let may_list_strays = step.layout().has_codes() || step.layout().members().iter().all(is_upgraded);
         for StoredChunk { header, pieces } in chunks {
             let (partition, id, deadline_ms) = (header.partition, header.id, header.commit_deadline_ms);
             // While a partition's pieces are moving, the sweep leaves its strays to the handover.
-            let is_moving = are_pieces_moving(step.layout(), partition);
-            for stored in pieces.iter().filter(|_| !is_moving) {
+            let lists_strays = may_list_strays && !are_pieces_moving(step.layout(), partition);
+            for stored in pieces.iter().filter(|_| lists_strays) {
                 note_if_stray(step.replica_mut(), &header, stored.piece);
             }
             if !self.taken[&partition].contains(deadline_ms, id) && !self.recheck.covers(step, &header) {
