@@ -49,10 +49,10 @@ const PAUSE_MS: u64 = 20;
 /// A scrub's pause for each MiB of chunks that it has read, in milliseconds. That allows about 20 MiB per second.
 const PAUSE_PER_MIB_MS: u64 = 50;
 
-/// A scrub's pause in a repair on demand, between two segments and for each MiB of their bodies, in milliseconds.
+/// Milliseconds that a scrub sleeps after each batch of rows, and per MiB read, when an operator has ordered a repair.
 const ON_DEMAND_PAUSE_MS: u64 = 8;
 
-/// A scrub's pause in a repair on demand for each MiB of chunks, in milliseconds. That allows 200 MiB per second.
+/// Milliseconds that a scrub sleeps per MiB of chunks when an operator has ordered a repair. That allows 200 MiB/s.
 const ON_DEMAND_PAUSE_PER_MIB_MS: u64 = 5;
 
 /// How long a scrub pauses while too many repairs are running, in milliseconds.

@@ -6,7 +6,7 @@ use holdfast_core::types::ids::NodeId;
 
 /// The longest name or address of a node. These are for people and for DNS, whose own limit is 253 bytes.
 pub const TEXT_BYTES_MAX: usize = 255;
-/// The longest public key of a node. An uncompressed P-256 point takes 65 bytes; other kinds of keys may follow.
+/// Maximum size of a node's public key. An uncompressed P-256 key takes 65 bytes, and the rest is room for other types.
 pub const PUBLIC_KEY_BYTES_MAX: usize = 256;
 /// The most nodes in a founding. More would need another way to distribute their addresses.
 pub const NODES_MAX: usize = 1024;

@@ -40,7 +40,7 @@ pub(crate) trait Job: Send + Sync + 'static {
     /// Resolves as soon as the job has any unit of work.
     fn await_units(&self) -> impl Future<Output = ()> + Send;
 
-    /// How often the runner checks which of the job's units are due for a pass.
+    /// How often the job runner polls the job's units of work, to start a pass over those that are due.
     fn poll_interval(&self) -> Duration;
 
     /// The time in Unix milliseconds. `None` if it cannot be trusted, and then no pass begins.

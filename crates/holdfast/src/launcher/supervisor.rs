@@ -26,7 +26,8 @@ use crate::server::file_system::mounts;
 use crate::server::signals::{SignalRequest, Signals};
 use crate::server::{supervisor as systemd, welcome};
 
-/// How many timer periods workers wait for a slow directory, which may prove to be a copy of their own (rule K1).
+/// How many timer ticks the launcher delays its workers for a data directory that is still being inspected. That
+/// directory may turn out to be a duplicate of another member's disk (rule K1).
 const INSPECTION_TICKS: u64 = 2;
 /// How long workers may take to stop after the shutdown delay: 20 s for requests, 15 s to sync. systemd allows 40 s.
 const STOP_WITHIN: Duration = Duration::from_secs(37);

@@ -282,7 +282,7 @@ impl BucketFields {
     }
 }
 
-/// The fields that declare a property of a bucket.
+/// Returns the names of the fields by which a file for `apply` sets this property of a bucket.
 pub const fn field_names(property: BucketProperty) -> &'static [&'static str] {
     use BucketProperty as P;
     match property {

@@ -214,7 +214,7 @@ fn require_verified(imports: &[ImportStatus]) -> Result<(), Failure> {
         let what = format!("somebody has paused the import of {}", paused.bucket);
         return Err(Failure::new(what, "run the command again"));
     }
-    // An import that is not verified by now has a source that still changes, which also voids an earlier verification.
+    // Refuse unverified imports: their source is still being written, and each write voids the last verification.
     let changing = imports
         .iter()
         .filter(|import| !matches!(import.stage, ImportStage::Verified | ImportStage::Finished));
