@@ -31,6 +31,10 @@ pub enum Planted {
     FilledFromOneHome,
     /// Bug against V9: A noncurrent version expires without a confirmed read of its successor.
     SuccessorUnread,
+    /// Bug against J1: A lifecycle pass goes on deleting by rules that have been replaced.
+    ReplacedRulesApplied,
+    /// Bug against J1: A key's last delete marker expires while a member that may hold a hint is down.
+    MarkerExpiresBesideAbsentMember,
     /// Bug against Q3: R homes answer a read without the holders of hints, although the homes have just returned from
     /// an outage.
     ReturnedHomesSuffice,
@@ -161,6 +165,8 @@ pub enum Planted {
     CopyGetsNewId,
     /// Bug against M6: A get serves an imported object without checking the source.
     CopyBelieved,
+    /// Bug against M6: An import's pass skips a copied version whose tags or lock have changed at the source.
+    ChangedAttributesSkipped,
     /// Bug against M6: A get does not report that a client has removed a version.
     RemovalUntold,
     /// Bug against M6: A client's removal of a version does not import the key first.
@@ -177,6 +183,10 @@ pub enum Planted {
     AbsentDeletionUnwritten,
     /// Bug against M12: The replication job drops a queue entry after a plain read, which may have missed the write.
     EntryDroppedUnread,
+    /// Bug against M12: A write with an unknown outcome gets no queue entry, although it may have taken effect.
+    UnknownOutcomeNotQueued,
+    /// Bug against M12: A pass replaces the old queue entries of deletions too, although a pass never deletes.
+    OldDeletionsDequeued,
     /// Bug against M12: The replication job drops its queue entries although another node is sending them, too.
     OtherJobIgnored,
     /// Bug against M12: A replication pass deletes objects at the target that the origin does not have.
