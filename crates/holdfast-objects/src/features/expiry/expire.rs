@@ -242,7 +242,12 @@ async fn is_only_version(object: ObjectRef<'_>, marker: VersionRank) -> BackendR
     let may_have_hints = view.members.iter().any(|member| {
         // A member that is down may hold a hint that it has not gossiped yet.
         let has_none = member.facts.as_ref().map(|facts| !facts.hinted.may_hold(partition));
-        !(member.up && has_none.unwrap_or(member.id == view.node))
+        let counts_as_up = member.up
+            || object
+                .backend
+                .client
+                .is_planted(Planted::MarkerExpiresBesideAbsentMember);
+        !(counts_as_up && has_none.unwrap_or(member.id == view.node))
     });
     if may_have_hints {
         return Ok(false);

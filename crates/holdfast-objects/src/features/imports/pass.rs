@@ -165,8 +165,10 @@ impl ImportPass {
     fn begin(&mut self, listed: ListedKey) {
         let (number, context) = (self.keys_begun, Arc::clone(&self.context));
         self.keys_begun += 1;
+        let is_listing_enough = context.inspected == Inspected::None
+            || context.backend.client.is_planted(Planted::ChangedAttributesSkipped);
         let is_equal = match (&listed.theirs, &listed.held) {
-            (Some(theirs), Some(held)) => context.inspected == Inspected::None && is_copied(theirs, held),
+            (Some(theirs), Some(held)) => is_listing_enough && is_copied(theirs, held),
             (None, Some(held)) => held.iter().all(|own| !own.dot.is_imported()),
             (_, None) => false,
         };

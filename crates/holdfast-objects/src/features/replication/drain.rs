@@ -4,6 +4,7 @@
 //! **Invariant**: an entry leaves only when the target has confirmed its key's state, or when a pass is owed that will
 //! send its put (rule M12).
 
+use holdfast_core::types::planted::Planted;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -141,7 +142,8 @@ impl QueueDrain<'_> {
     /// Bounds the queue of an unreachable target, by replacing old entries of puts with a pass. Other entries stay,
     /// because a pass never deletes, and does not compare tags in every store.
     async fn replace_by_pass(&self, mut entries: Vec<QueueEntry>, before_ms: u64) -> BackendResult<()> {
-        entries.retain(|entry| entry.write.kind == ChangeKind::Put && entry.queued_ms < before_ms);
+        let takes_all = self.run.backend.client.is_planted(Planted::OldDeletionsDequeued);
+        entries.retain(|entry| (entry.write.kind == ChangeKind::Put || takes_all) && entry.queued_ms < before_ms);
         if let Some(newest_ms) = entries.last().map(|entry| entry.queued_ms) {
             // The pass that replaces these entries must begin after now: one may have appeared after the last pass.
             let backend = &self.run.backend;

@@ -13,6 +13,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::dot_text::dot_text;
 use holdfast_core::types::ids::{BucketId, Dot, Tick, VersionId};
 use holdfast_core::types::import::ImportState;
+use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::unique_id;
@@ -62,6 +63,7 @@ impl PendingStore for UnqueuedWrite {
                     }
                     queue_change(record, change).await?;
                 }
+                (Err(_), _) if record.backend.client.is_planted(Planted::UnknownOutcomeNotQueued) => {}
                 (Err(OperationError::Write(error)), _) if error.state == StateChange::Unknown => return Ok(()),
                 _ => {}
             }

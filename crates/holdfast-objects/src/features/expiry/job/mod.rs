@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use holdfast_core::registry::{Registry, bucket_setting_name};
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::planted::Planted;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::request::UploadInfo;
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, LifecycleRules};
@@ -510,7 +511,8 @@ impl ExpiryPass {
         // judge by stale tags. If versioning has changed, the homes would refuse its writes (rule V4).
         let is_same =
             |row: Arc<Bucket>| row.access.features == bucket.access.features && row.versions == bucket.versions;
-        Ok(current.as_ref() == Some(document) && client.bucket(&bucket.name).await?.is_some_and(is_same))
+        let has_same_rules = current.as_ref() == Some(document) || client.is_planted(Planted::ReplacedRulesApplied);
+        Ok(has_same_rules && client.bucket(&bucket.name).await?.is_some_and(is_same))
     }
 
     /// Reads which versions the replication target lacks, once per lifecycle pass. Returns false if the replication
