@@ -50,7 +50,7 @@ fn may_have_strays(step: &ReplicaStep<'_>, chunk: &StoredChunk) -> bool {
 /// Adds a chunk to the worklist of strays if this piece is one. Returns the batch that must be synced before the write
 /// is acknowledged, or 0 if no row was written.
 pub(crate) fn note_if_stray(step: &mut ReplicaStep<'_>, header: &ChunkHeader, piece: Piece) -> WriteSeq {
-    if !may_be_stray(step, header, piece) {
+    if !may_be_stray(step, header, piece) || step.is_planted(Planted::StrayNotListed) {
         return WriteSeq(0);
     }
     let soon_us = step.now().after_ms(PAUSE_MS);

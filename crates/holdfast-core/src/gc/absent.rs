@@ -24,8 +24,7 @@ use crate::wire::LEVEL_OF_0_5;
 /// member of release 0.4.0 does not report which siblings it holds outside its records.
 pub(crate) fn can_free_without_all(layout: &Layout, membership: &Membership) -> bool {
     let up = layout.voters().filter(|voter| membership.is_up(*voter));
-    (layout.members().iter()).all(|member| membership.is_known_to_have(member.id, LEVEL_OF_0_5))
-        && up.count() >= majority(layout.voters().count())
+    membership.are_all_known_to_have(layout, LEVEL_OF_0_5) && up.count() >= majority(layout.voters().count())
 }
 
 /// An overwritten or deleted sibling whose body is being collected.

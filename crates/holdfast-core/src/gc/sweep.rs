@@ -22,7 +22,6 @@ use crate::gc::recheck::Recheck;
 use crate::gc::requests::{GcRequests, homes_to_ask};
 use crate::gc::unswept::Unswept;
 use crate::gc::{GcLayer, GcStep};
-use crate::layout::Member;
 use crate::replica::chunks::span::ChunkSpan;
 use crate::replica::garbage::{PartSeen, abandoned_key};
 use crate::replica::parts::Parts;
@@ -213,8 +212,8 @@ impl SweepOp {
     fn add_to_batch(&mut self, step: &mut GcStep<'_>, chunks: Vec<StoredChunk>) {
         let has_passed = has_passed(step);
         // Without codes, a home of release 0.4.0 confirms a damaged copy, so a stand-in would drop its good one (rule E6).
-        let is_upgraded = |member: &Member| step.membership().is_known_to_have(member.id, LEVEL_OF_0_5);
-        let may_list_strays = step.layout().has_codes() || step.layout().members().iter().all(is_upgraded);
+        let are_upgraded = step.membership().are_all_known_to_have(step.layout(), LEVEL_OF_0_5);
+        let may_list_strays = step.layout().has_codes() || are_upgraded;
         for StoredChunk { header, pieces } in chunks {
             let (partition, id, deadline_ms) = (header.partition, header.id, header.commit_deadline_ms);
             // While a partition's pieces are moving, the sweep leaves its strays to the handover.

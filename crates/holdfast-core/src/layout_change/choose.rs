@@ -16,6 +16,7 @@ use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::member::facts::Trust;
 use crate::types::paxos::Ballot;
+use crate::types::planted::Planted;
 use crate::types::quorum::majority;
 use crate::types::random::SeededRandom;
 use crate::wire::effect::{ClientToken, Effect};
@@ -203,6 +204,7 @@ impl Operation<LayoutLayer> for ChooseOp {
         if let ChoicePhase::Preparing(highest) = &mut self.phase {
             *highest = highest
                 .take()
+                .filter(|_| !step.is_planted(Planted::LastVoteContinued))
                 .into_iter()
                 .chain(vote.accepted)
                 .max_by_key(|(ballot, _)| *ballot);

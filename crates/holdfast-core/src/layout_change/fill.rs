@@ -17,6 +17,7 @@ use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
 use crate::types::place::{Place, bucket_of_row};
+use crate::types::planted::Planted;
 use crate::types::storage::Space;
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
 use crate::wire::load::Load;
@@ -104,22 +105,14 @@ impl FillOp {
                 if let (0, Some((partition, _))) = (at, bucket_of_row(&page.to)) {
                     step.work.stats.filling_from = Some((self.source, partition.0));
                 }
-                Some((stage_for(*at, page), 0))
+                Some((stage_for(step, *at, page), 0))
             }
             (FillStage::Rows(at, page), LayoutReply::Rows(moved)) => {
                 step.rows_mut().merge_moved(&moved).ok()?;
                 step.work.stats.rows_moved += moved.key_count;
                 let rows = page.rows.get(moved.key_count as usize..)?.to_vec();
-                Some((
-                    stage_for(
-                        *at,
-                        RangeRows {
-                            rows,
-                            to: page.to.clone(),
-                        },
-                    ),
-                    moved.bytes(),
-                ))
+                let to = page.to.clone();
+                Some((stage_for(step, *at, RangeRows { rows, to }), moved.bytes()))
             }
             (FillStage::Commits(page, versions), LayoutReply::Rows(moved)) if !versions.is_empty() => {
                 step.rows_mut().merge_moved(&moved).ok()?;
@@ -220,12 +213,12 @@ fn merge_acceptor_page(step: &mut LayoutStep<'_>, mut page: AcceptorPage) -> Fil
 }
 
 /// What a new home copies next from an old home, given the rows of a page that are still to be fetched.
-fn stage_for(at: usize, page: RangeRows) -> FillStage {
+fn stage_for(step: &LayoutStep<'_>, at: usize, page: RangeRows) -> FillStage {
     if !page.rows.is_empty() {
         FillStage::Rows(at, page)
     } else if !page.to.is_empty() {
         FillStage::Digests(at, page.to)
-    } else if at + 1 < COMPARED_SPACES.len() {
+    } else if at + 1 < COMPARED_SPACES.len() - usize::from(step.is_planted(Planted::PartsNotFilled)) {
         FillStage::Digests(at + 1, Vec::new())
     } else {
         FillStage::AcceptorStates(AcceptorCursor::default())

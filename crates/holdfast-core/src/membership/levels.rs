@@ -38,6 +38,11 @@ impl Membership {
         node == self.me || self.level_of(node) >= Some(level.into())
     }
 
+    /// Whether every member of the layout was last seen with this format level, or a later one.
+    pub(crate) fn are_all_known_to_have(&self, layout: &Layout, level: u16) -> bool {
+        (layout.members().iter()).all(|member| self.is_known_to_have(member.id, level))
+    }
+
     /// Whether the last known format level of `node` is below `level`. False if its level is unknown.
     pub(crate) fn is_known_to_lack(&self, node: NodeId, level: u16) -> bool {
         node != self.me && self.level_of(node).is_some_and(|known| known < level.into())

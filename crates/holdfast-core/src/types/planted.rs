@@ -27,6 +27,18 @@ pub enum Planted {
     PromiseLoweredByCommit,
     /// Bug against G1: The gate looks only for new hints, and ignores those that a member already holds.
     HeldHintsPassGate,
+    /// Bug against C1: A home confirms a repeated accept before it has synced the first one.
+    RepeatedAcceptUnsynced,
+    /// Bug against C8: A round omits the last round's receipts as soon as one home has committed them.
+    ReceiptsOmittedEarly,
+    /// Bug against E3: A member stores a stray piece without a row in its worklist.
+    StrayNotListed,
+    /// Bug against S2: A lost disk counts again after it has compared with one home too few.
+    RefillEndsEarly,
+    /// Bug against L5: A new home does not copy the parts of uploads.
+    PartsNotFilled,
+    /// Bug against L2: A proposer of a layout continues the proposal of the last vote instead of the highest one.
+    LastVoteContinued,
     /// Bug against L5: A new home is filled from one old home instead of from half of them.
     FilledFromOneHome,
     /// Bug against V9: A noncurrent version expires without a confirmed read of its successor.

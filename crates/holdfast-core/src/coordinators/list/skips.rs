@@ -16,10 +16,9 @@ use crate::wire::message::{ShardWalk, WalkEnd, WalkKind};
 impl ListOp {
     /// Decides whether the next fetch skips runs of deleted keys. That needs a format level that all members support.
     pub(super) fn check_skips(&mut self, step: &CoordinatorStep<'_>) {
-        let mut members = step.layout().members().iter();
         self.skips_runs = !core::mem::take(&mut self.needs_tombstones)
             && self.kind() == WalkKind::Records
-            && members.all(|member| step.membership().is_known_to_have(member.id, LEVEL_OF_0_5));
+            && step.membership().are_all_known_to_have(step.layout(), LEVEL_OF_0_5);
     }
 
     /// The shards to fetch next: those without rows, and those whose last scan ended among tombstones. The latter would

@@ -83,6 +83,7 @@ impl Draft {
             Some(unfinished) => unfinished,
             // Omit the last round's receipts (stored request outcomes): a majority has them, so later rounds find them.
             None if committed_by_all == Some(highest.state.committed) => Proposal::default(),
+            None if step.is_planted(Planted::ReceiptsOmittedEarly) => Proposal::default(),
             None => Proposal {
                 receipts: highest.state.receipts,
                 ..Proposal::default()

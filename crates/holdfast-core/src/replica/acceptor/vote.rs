@@ -227,6 +227,9 @@ impl Acceptor<'_> {
             return Ok((RoundReply::Outbid(state.promised), WriteSeq(0)));
         }
         if round.ballot == state.accepted {
+            if self.is_planted(Planted::RepeatedAcceptUnsynced) {
+                return Ok((RoundReply::Stored, WriteSeq(0)));
+            }
             return Ok((RoundReply::Stored, self.io().storage.last_write()));
         }
         (state.n, state.promised, state.accepted) = (round.n, round.ballot, round.ballot);

@@ -421,6 +421,7 @@ impl Disk<'_> {
             // Cap W at a majority, because only a majority has stored a round's result, however high W is.
             let w = usize::from(w).clamp(1, majority(count));
             let needed = (count - w + 1).min(homes.len().saturating_sub(1));
+            let compared = compared + usize::from(self.is_planted(Planted::RefillEndsEarly));
             !homes.contains(&self.me()) || compared >= needed && !self.lacks_sound_home(partition, n.into())
         };
         if self.sources_to_fill_from().is_empty()
