@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -16,14 +17,18 @@ use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::model::tags::Tags;
 use holdfast_sim::rng::Rng;
 use holdfast_sim::world::Disconnect;
+use tokio::time::timeout;
 
 use super::history::{AttemptedPut, ReplicatedPair};
 use super::plan::{BUCKET, KEYS, ReplicationFocus, RequestKind};
 use crate::foreign_store::etag_of;
 use crate::objects::{bucket, changed_nothing, put, root};
+use crate::site::UNKNOWN_OUTCOME;
 
 /// A body of this size exceeds the inline limit, and is stored as chunks.
 const CHUNKED_BYTES: usize = 40_000;
+/// A server queues a write with an unknown outcome for the last time after the write's deadline, and within this time.
+const UNKNOWN_QUEUED_WITHIN_US: u64 = 40_000_000;
 
 #[derive(Clone)]
 struct ClientRequest {
@@ -34,11 +39,21 @@ struct ClientRequest {
     body: Bytes,
     retention: Retention,
     asks_bypass: bool,
+    /// When the client disconnects, which cancels its request at the server.
+    disconnects_after: Option<Duration>,
 }
 
 impl ClientRequest {
     fn etag(&self) -> String {
         etag_of(&self.body)
+    }
+
+    async fn send_until_disconnect(self, backend: Arc<Backend>) -> BackendResult<Option<VersionId>> {
+        let (patience, answer) = (self.disconnects_after, self.send(backend));
+        match patience {
+            Some(patience) => timeout(patience, answer).await.map_err(|_| UNKNOWN_OUTCOME)?,
+            None => answer.await,
+        }
     }
 
     /// Returns the version id, if the request created a version.
@@ -122,9 +137,13 @@ impl ReplicatedPair {
         }
     }
 
-    /// Draws a request and the version that it addresses. Returns `None` if the key has no suitable version.
+    /// Draws a request and the version that it addresses. Returns `None` if the key is idle or has no such version.
     fn draw_request_kind(&self, rng: &mut Rng, index: usize) -> Option<(RequestKind, Option<VersionId>)> {
         let (kind, mut history) = (*rng.pick(&self.plan.requests), self.keys[index].lock());
+        // Most keys stay idle after an unknown outcome, because the entry of a later write would send that one too.
+        if history.queued_by_us > 0 && index > 0 {
+            return None;
+        }
         let version = match kind {
             RequestKind::Put | RequestKind::Delete => None,
             RequestKind::Undelete => Some(*history.markers.last()?),
@@ -160,6 +179,8 @@ impl ReplicatedPair {
             // A governance bypass is not replicated, so the replica would keep a default retention beyond the end of
             // the run.
             asks_bypass: !self.plan.has_default_retention && rng.per_mille(500),
+            disconnects_after: (self.plan.fails_writes() && self.is_past_first_pass() && rng.per_mille(150))
+                .then(|| Duration::from_millis(rng.spread(1, 30))),
         };
         match kind {
             RequestKind::Put => {
@@ -197,7 +218,11 @@ impl ReplicatedPair {
         self.sim.trace(format_args!(
             "[{key}] request {number} to node {node}: {kind:?} {subject:.8}"
         ));
-        let outcome = self.origin.call(node, move |backend| request.send(backend)).await;
+        let is_past_first_pass = self.is_past_first_pass();
+        let outcome = self
+            .origin
+            .call(node, move |backend| request.send_until_disconnect(backend))
+            .await;
         let shown = outcome.as_ref().map(|answer| answer.as_ref().map(|new| name(*new)));
         self.sim.trace(format_args!("[{key}] request {number}: {shown:?}"));
         let mut history = self.keys[index].lock();
@@ -217,11 +242,15 @@ impl ReplicatedPair {
                 if kind == RequestKind::Undelete {
                     history.last_deletion = None;
                 }
+                history
+                    .queued_removals
+                    .extend(name(version).filter(|_| is_past_first_pass));
                 history.objects.retain(|id| Some(*id) != version);
                 history.markers.retain(|id| Some(*id) != version);
             }
             (Ok(Ok(_)) | Err(Disconnect::Refused), _) => {}
             (Ok(Err(error)), _) if changed_nothing(&error) => {}
+            _ if self.plan.fails_writes() => history.queued_by_us = self.sim.now_us() + UNKNOWN_QUEUED_WITHIN_US,
             _ => history.unknown_until = Some(history.begun),
         }
     }

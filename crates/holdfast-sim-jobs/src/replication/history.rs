@@ -33,8 +33,10 @@ pub(super) struct KeyHistory {
     /// Requests are numbered from 1 as they begin.
     pub(super) begun: u64,
     pub(super) ended: u64,
-    /// The value of `begun` when a request last ended with an unknown outcome.
+    /// The value of `begun` when a request last ended with an unknown outcome, and may never be queued.
     pub(super) unknown_until: Option<u64>,
+    /// When the last request with an unknown outcome must have been queued, if no fault can prevent that. Otherwise 0.
+    pub(super) queued_by_us: u64,
     /// The number of the last acknowledged deletion, unless an undelete has followed it.
     pub(super) last_deletion: Option<u64>,
     /// For each version id, the number of the last acknowledged request that lifted its legal hold.
@@ -48,6 +50,8 @@ pub(super) struct KeyHistory {
     pub(super) held: Vec<VersionId>,
     /// The ids that clients have tried to remove.
     pub(super) removals: BTreeSet<String>,
+    /// The ids whose removal began after the first pass and was acknowledged, and so was certainly queued.
+    pub(super) queued_removals: BTreeSet<String>,
     pub(super) has_deletion: bool,
     /// The target's versions at the oracle's previous poll.
     pub(super) seen: Vec<PortableVersion>,
@@ -62,9 +66,9 @@ pub(super) struct AttemptedPut {
 }
 
 impl KeyHistory {
-    /// The number of the last request, or `None` while any request is in flight.
-    pub(super) fn last_if_idle(&self) -> Option<u64> {
-        (self.begun == self.ended).then_some(self.begun)
+    /// The number of the last request, or `None` while any request is in flight or has yet to be queued.
+    pub(super) fn last_if_idle(&self, now_us: u64) -> Option<u64> {
+        (self.begun == self.ended && self.queued_by_us <= now_us).then_some(self.begun)
     }
 
     /// Whether an unacknowledged request may explain the origin's current object. Its server may have died between the
@@ -88,6 +92,11 @@ impl KeyHistory {
 }
 
 impl ReplicatedPair {
+    /// Whether the first pass is known to have ended, so that every server follows the rules.
+    pub(super) fn is_past_first_pass(&self) -> bool {
+        self.plan.awaits_first_pass && self.end_us.load(Ordering::Relaxed) != u64::MAX
+    }
+
     /// Sleeps at most until the clients stop, and returns whether they still run.
     pub(super) async fn pause(&self, ms: u64) -> bool {
         let left_ms = self

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use futures_util::future::join_all;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::request::{Put, PutValue};
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::buckets::ownership::create_bucket;
 use holdfast_objects::features::remotes;
@@ -37,6 +38,7 @@ use replica_port::ReplicaPort;
 
 pub const CASES: &[&str] = &[
     oracle::CLAIM_CHECKED,
+    oracle::UNKNOWN_CHECKED,
     oracle::REMOVAL_REPORTED,
     oracle::EXPIRED_KEPT,
     oracle::SURPLUS_PRUNED,
@@ -53,6 +55,8 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::EntryDroppedUnread, 19),
     (Planted::SurplusDeleted, 23),
     (Planted::OtherJobIgnored, 150),
+    (Planted::UnknownOutcomeNotQueued, 10),
+    (Planted::OldDeletionsDequeued, 14),
 ];
 
 /// Clocks that are this far from the true time are still within the 10 s that rule S4 tolerates.
@@ -79,6 +83,10 @@ pub async fn run(sim: Simulation) {
     let clients = join_all((0..KEYS.len()).map(|index| pair.run_clients(index)));
     tokio::join!(pair.inject_faults(), clients, watch, operate, pair.change_versioning());
 
+    let queued_by_us = pair.keys.iter().map(|key| key.lock().queued_by_us).fold(0, u64::max);
+    if let Some(left_us) = queued_by_us.checked_sub(pair.sim.now_us()) {
+        pair.sim.sleep_ms(left_us.div_ceil(1_000)).await;
+    }
     pair.await_settled(0, &mut claims).await;
     for prunes in [false, true] {
         let order = pair.order_pass(prunes).await;
@@ -123,9 +131,10 @@ async fn set_up(sim: Simulation) -> ReplicatedPair {
         Some(ReplicationFocus::TwoJobs) => link.only_delay_writes(LinkFault::RequestSlow),
         _ => {}
     }
+    // This also rules out changes of the members, which could end a server before it has queued an unknown outcome.
     let only_cuts_links = matches!(
         plan.focus,
-        Some(ReplicationFocus::StaleHomes | ReplicationFocus::TwoJobs)
+        Some(ReplicationFocus::StaleHomes | ReplicationFocus::TwoJobs | ReplicationFocus::UnknownOutcomes)
     );
     let options = SiteOptions {
         transport: Some(link.clone()),
@@ -157,6 +166,12 @@ async fn set_up(sim: Simulation) -> ReplicatedPair {
     }
 }
 
+fn is_client_write_or_entry(put: &Put) -> bool {
+    let is_change = |(name, _): &(String, String)| name == "holdfast-change";
+    KEYS.contains(&put.key.key.as_str())
+        || matches!(&put.value, PutValue::Object { headers, .. } if headers.iter().any(is_change))
+}
+
 impl ReplicatedPair {
     /// Injects faults until the clients stop, and then waits until both ends have recovered.
     async fn inject_faults(&self) {
@@ -169,6 +184,10 @@ impl ReplicatedPair {
         self.link.set_faulty(plan.has_link_faults);
         if plan.has_origin_faults {
             self.origin.begin_faults();
+        }
+        if plan.fails_writes() {
+            // These failures end before any write is queued for the last time, so that attempt always succeeds.
+            self.origin.fail_writes(is_client_write_or_entry);
         }
         if plan.focus == Some(ReplicationFocus::TwoJobs) {
             self.origin.skew_clocks(SKEW_MS_MAX);

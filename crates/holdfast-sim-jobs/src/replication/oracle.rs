@@ -21,6 +21,7 @@ use super::plan::KEYS;
 use crate::foreign_store::NULL_ID;
 
 pub(super) const CLAIM_CHECKED: &str = "a key reported as up to date is verified";
+pub(super) const UNKNOWN_CHECKED: &str = "a key is verified after a write with an unknown outcome";
 pub(super) const UNQUEUED_WRITE: &str = "exemption: a key differs after a write that was never acknowledged";
 pub(super) const REMOVAL_REPORTED: &str = "the status reports a removed object that the target still serves";
 pub(super) const EXPIRED_KEPT: &str = "the replica has a version that has expired";
@@ -69,7 +70,8 @@ impl ReplicatedPair {
 
     /// Polls the status, and verifies it if it is settled. Keys with a concurrent request are skipped.
     pub(super) async fn check_status(&self, claims: &mut PendingClaims) -> Result<SettledStatus, String> {
-        let last_if_idle = self.keys.each_ref().map(|history| history.lock().last_if_idle());
+        let now_us = self.sim.now_us();
+        let last_if_idle = self.keys.each_ref().map(|history| history.lock().last_if_idle(now_us));
         let status = self.settled_status().await;
         if status.is_err() && claims.iter().all(Option::is_none) {
             return status;
@@ -111,7 +113,9 @@ impl ReplicatedPair {
                 if *is_reported {
                     self.check_current(&history, pair, false);
                 } else if pair.serves_the_same() {
-                    self.sim.cover(CLAIM_CHECKED);
+                    let had_unknown = history.queued_by_us > 0;
+                    self.sim
+                        .cover(if had_unknown { UNKNOWN_CHECKED } else { CLAIM_CHECKED });
                 } else if history.may_be_unqueued(served(origin)) {
                     self.sim.cover(UNQUEUED_WRITE);
                 } else {
@@ -228,7 +232,9 @@ impl ReplicatedPair {
         for kept in surplus.iter().filter(|kept| history.removals.contains(&kept.id)) {
             let lock = lock_of(kept);
             let is_held = lock.legal_hold == Some(true);
-            if !is_held && (lock.retention.is_some() || self.plan.expires || !is_pruned) {
+            let is_sent = self.plan.sends_removals && kept.id != NULL_ID && history.queued_removals.contains(&kept.id);
+            let must_be_gone = is_sent || is_pruned && !self.plan.expires;
+            if !is_held && (lock.retention.is_some() || !must_be_gone) {
                 continue;
             }
             if is_held && history.lift_may_be_unqueued(&kept.id) {

@@ -24,8 +24,18 @@ pub(super) enum RequestKind {
     LiftHold,
 }
 
-/// Some bugs need five or more settings to coincide, which independent draws rarely achieve. So every other seed
-/// fixes one such combination. Its requests, its faults and their timing are still random.
+impl RequestKind {
+    fn is_possible(self, versioning: Versioning) -> bool {
+        match self {
+            Self::Undelete | Self::Remove => versioning.has_versions(),
+            Self::Retain | Self::Hold | Self::LiftHold => versioning == Versioning::Locked,
+            Self::Put | Self::Delete | Self::Tag => true,
+        }
+    }
+}
+
+/// Some bugs need five or more settings to coincide, which independent draws rarely achieve. So most seeds
+/// fix one such combination. Their requests, their faults and the timing are still random.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ReplicationFocus {
     /// Objects without versions are put and soon deleted, while the link reorders requests.
@@ -39,6 +49,11 @@ pub(super) enum ReplicationFocus {
     Locks,
     /// Versions and delete markers become due while the link is down.
     Expiry,
+    /// Writes and their queue entries fail with an unknown outcome, and clients disconnect. The origin's nodes have no
+    /// faults, so nothing excuses a write that is never queued.
+    UnknownOutcomes,
+    /// The link is down for days, so that a pass replaces the old queue entries of puts.
+    LongOutage,
 }
 
 #[derive(Debug)]
@@ -76,10 +91,15 @@ pub(super) struct ReplicationPlan {
 
 impl ReplicationPlan {
     pub(super) fn draw(seed: u64, rng: &mut Rng) -> Self {
-        use ReplicationFocus::{Expiry, LateRequests, Locks, StaleHomes, TwoJobs};
+        use ReplicationFocus::{Expiry, LateRequests, Locks, LongOutage, StaleHomes, TwoJobs, UnknownOutcomes};
         let plan = Self::draw_independently(rng);
         match seed % 8 {
             1 => plan.focused_on(LateRequests),
+            2 if seed % 16 == 10 => Self {
+                sends_removals: plan.sends_removals,
+                duration_ms: 15_000,
+                ..plan.focused_on(UnknownOutcomes)
+            },
             3 => plan.focused_on(StaleHomes),
             5 => Self {
                 has_default_retention: rng.per_mille(500),
@@ -88,6 +108,11 @@ impl ReplicationPlan {
                 ..plan.focused_on(Locks)
             },
             6 if seed % 16 == 6 => plan.focused_on(TwoJobs),
+            6 => Self {
+                sends_removals: rng.per_mille(700),
+                duration_ms: 15_000,
+                ..plan.focused_on(LongOutage)
+            },
             7 => plan.focused_on(Expiry),
             _ => plan,
         }
@@ -101,9 +126,17 @@ impl ReplicationPlan {
         )
     }
 
+    pub(super) fn fails_writes(&self) -> bool {
+        self.focus == Some(ReplicationFocus::UnknownOutcomes)
+    }
+
     fn focused_on(self, focus: ReplicationFocus) -> Self {
-        use ReplicationFocus::{Expiry, LateRequests, Locks, StaleHomes, TwoJobs};
-        use RequestKind::{Delete, Hold, LiftHold, Put, Remove, Retain, Undelete};
+        use ReplicationFocus::{Expiry, LateRequests, Locks, LongOutage, StaleHomes, TwoJobs, UnknownOutcomes};
+        use RequestKind::{Delete, Hold, LiftHold, Put, Remove, Retain, Tag, Undelete};
+        let mut any_kind = vec![
+            Put, Put, Put, Delete, Delete, Undelete, Undelete, Remove, Remove, Tag, Hold, LiftHold,
+        ];
+        any_kind.retain(|kind| kind.is_possible(self.first_versioning));
         let (versioning, outage_ms_max, requests) = match focus {
             LateRequests | TwoJobs => (Versioning::Off, 0, vec![Put]),
             StaleHomes => (Versioning::Off, 0, vec![Put, Put, Delete]),
@@ -116,16 +149,22 @@ impl ReplicationPlan {
                 ],
             ),
             Expiry => (Versioning::Enabled, 40_000, vec![Put, Put, Delete, Delete, Undelete]),
+            UnknownOutcomes => (self.first_versioning, 0, any_kind),
+            LongOutage => (self.first_versioning, 45_000, any_kind),
         };
         Self {
             focus: Some(focus),
-            has_replica: self.has_replica || !matches!(focus, StaleHomes | TwoJobs),
+            has_replica: self.has_replica || matches!(focus, LateRequests | Locks | Expiry),
             first_versioning: versioning,
             later_versioning: versioning,
             has_default_retention: false,
             sends_removals: false,
             expires: focus == Expiry,
-            day_ms: if focus == Expiry { DAY_MS } else { REAL_DAY_MS },
+            day_ms: if matches!(focus, Expiry | LongOutage) {
+                DAY_MS
+            } else {
+                REAL_DAY_MS
+            },
             prunes_early: false,
             has_origin_faults: matches!(focus, StaleHomes | TwoJobs),
             has_target_faults: false,
@@ -154,11 +193,7 @@ impl ReplicationPlan {
         let (has_versions, has_locks) = (later_versioning.has_versions(), later_versioning == Locked);
         let mut requests = vec![Put, Put, Put, Delete, Delete];
         for kind in [Delete, Undelete, Undelete, Remove, Tag, Retain, Hold, LiftHold] {
-            let is_possible = match kind {
-                Undelete | Remove => has_versions,
-                Retain | Hold | LiftHold => has_locks,
-                Put | Delete | Tag => true,
-            };
+            let is_possible = kind.is_possible(later_versioning);
             requests.extend(vec![kind; usize::from(is_possible) * rng.below(3) as usize]);
         }
         let expires = has_versions && rng.per_mille(350);

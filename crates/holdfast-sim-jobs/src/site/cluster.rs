@@ -9,7 +9,7 @@ use holdfast_core::node::Node;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::ClientToken;
-use holdfast_core::wire::request::{Answer, ClientRequest, Request};
+use holdfast_core::wire::request::{Answer, ClientRequest, Put, Request};
 use holdfast_objects::backend::Backend;
 use holdfast_sim::checkers::Promise;
 use holdfast_sim::factors::{FactorSet, Feature};
@@ -39,6 +39,8 @@ pub(super) struct Cluster {
     /// The largest forward clock skew so far, excluding jumps that the product must detect (rule J2).
     pub(super) clock_lead_ms: i64,
     pub(super) is_healed: bool,
+    /// Selects the writes that may fail with an unknown outcome.
+    pub(super) failing_writes: Option<fn(&Put) -> bool>,
     pub(super) factors: FactorSet,
     pub(super) write_stalls: WriteStalls,
     pub(super) stalls_deletions: bool,
@@ -69,6 +71,7 @@ impl Cluster {
             outages_us: vec![Vec::new(); plan.machines()],
             clock_lead_ms: 0,
             is_healed: false,
+            failing_writes: None,
             factors: plan.factors,
             stalls_deletions: false,
             write_stalls: WriteStalls::default(),

@@ -9,6 +9,7 @@ mod plan;
 mod rows;
 mod server;
 mod stalls;
+mod unknown_outcomes;
 
 use std::fmt::Debug;
 use std::future::ready;
@@ -31,6 +32,7 @@ use cluster::Cluster;
 use driver::SiteDriver;
 pub use plan::{DAY_MS, FixedHardware, REAL_DAY_MS, SiteOptions};
 pub use stalls::WriteStalls;
+pub use unknown_outcomes::UNKNOWN_OUTCOME;
 
 /// The timeout for a healed site to converge. Periodic anti-entropy reaches every member within it.
 const CONVERGENCE_TIMEOUT_MS: u64 = 400_000;

@@ -74,6 +74,9 @@ impl RequestHandler for CoreHandle {
             deadline_ms,
             what,
         };
+        if let Some(failure) = self.draw_failure(&request) {
+            return Some(failure);
+        }
         let answer = self.cluster.lock().submit(self.node, request);
         answer.await.ok()
     }
