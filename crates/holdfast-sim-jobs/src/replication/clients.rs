@@ -251,7 +251,12 @@ impl ReplicatedPair {
             (Ok(Ok(_)) | Err(Disconnect::Refused), _) => {}
             (Ok(Err(error)), _) if changed_nothing(&error) => {}
             _ if self.plan.fails_writes() => history.queued_by_us = self.sim.now_us() + UNKNOWN_QUEUED_WITHIN_US,
-            _ => history.unknown_until = Some(history.begun),
+            _ => {
+                history.unknown_until = Some(history.begun);
+                history
+                    .unknown_removals
+                    .extend(name(version).filter(|_| kind == RequestKind::Remove));
+            }
         }
     }
 }

@@ -52,6 +52,8 @@ pub(super) struct KeyHistory {
     pub(super) removals: BTreeSet<String>,
     /// The ids whose removal began after the first pass and was acknowledged, and so was certainly queued.
     pub(super) queued_removals: BTreeSet<String>,
+    /// The ids whose removal has ended with an unknown outcome, and may never be queued.
+    pub(super) unknown_removals: BTreeSet<String>,
     pub(super) has_deletion: bool,
     /// The target's versions at the oracle's previous poll.
     pub(super) seen: Vec<PortableVersion>,
@@ -83,6 +85,12 @@ impl KeyHistory {
     /// Whether an unacknowledged request may explain why this version still has a legal hold at the target.
     pub(super) fn lift_may_be_unqueued(&self, id: &str) -> bool {
         self.unknown_may_follow(self.last_lifts.get(id).copied())
+    }
+
+    /// Whether this version's removal may have missed the queue. Only a prune then deletes it at the target (rule M12),
+    /// and it becomes current there once the later versions are gone.
+    pub(super) fn removal_may_be_unqueued(&self, id: &str) -> bool {
+        self.unknown_removals.contains(id) && !self.queued_removals.contains(id)
     }
 
     fn unknown_may_follow(&self, request: Option<u64>) -> bool {

@@ -208,9 +208,11 @@ impl ReplicatedPair {
         }
         let id = target.and_then(|held| history.puts.get(&held.etag)?.id.as_ref());
         let is_removed = id.is_some_and(|id| history.removals.contains(id));
+        let may_be_unqueued =
+            history.may_be_unqueued(origin) || id.is_some_and(|id| history.removal_may_be_unqueued(id));
         if !is_pruned && is_removed && !self.plan.sends_removals {
             self.sim.cover(REMOVAL_REPORTED);
-        } else if !is_pruned && history.may_be_unqueued(origin) {
+        } else if !is_pruned && may_be_unqueued {
             self.sim.cover(UNQUEUED_WRITE);
         } else {
             self.report_difference(
