@@ -65,6 +65,8 @@ pub(super) struct KeyState {
     /// The version id that a replica must report as current afterwards, which is empty if the key has no version.
     /// `None` if no other version can hide ours there.
     pub(super) current_id: Option<String>,
+    /// The id of a delete marker among `versions` that is gone here, and was rebuilt from its queue entry.
+    pub(super) rebuilt_id: Option<String>,
 }
 
 #[derive(Clone)]
@@ -230,9 +232,9 @@ impl KeyReader {
             state.versions = self.chain(&work.key, records, listed_from).await?;
             // Send the rebuilt delete marker only if no newer write has arrived since our read.
             let top = state.versions.last().map(tick_of);
-            state
-                .versions
-                .extend(marker.filter(|marker| top < Some(tick_of(marker))));
+            let marker = marker.filter(|marker| top < Some(tick_of(marker)));
+            state.rebuilt_id = marker.as_ref().map(|marker| marker.id.clone());
+            state.versions.extend(marker);
             if (state.versions.iter()).any(|version| is_null(version) && Some(version.date_ms) < work.held_null_ms) {
                 return Err(newer_at_target());
             }

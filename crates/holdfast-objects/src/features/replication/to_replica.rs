@@ -66,6 +66,8 @@ struct KeyOffers {
     idle_rounds: u32,
     /// Why the replica has refused a version. The key's other versions are still sent.
     refusal: Option<String>,
+    /// See [`KeyState::rebuilt_id`].
+    rebuilt_id: Option<String>,
     failure: Option<SendError>,
     current: ReplicaCurrent,
 }
@@ -94,6 +96,7 @@ impl KeyOffers {
         let versions = state.versions.into_iter().map(|version| offer(version, false));
         Self {
             offers: deletions.chain(versions).collect(),
+            rebuilt_id: state.rebuilt_id,
             ..Self::default()
         }
     }
@@ -177,6 +180,9 @@ impl KeyOffers {
                 VersionReceipt::Failed { why } => {
                     self.failure = Some(SendError::Retry(shortened(&format!("the replica has failed: {why}"))));
                 }
+                // A prune may have removed this marker at the replica too. The comparison of the current versions then
+                // shows whether the key still differs.
+                VersionReceipt::Refused { .. } if self.rebuilt_id.as_ref() == Some(&offer.version.id) => {}
                 VersionReceipt::Refused { why } => {
                     let why = format!("the replica refuses version {:.64}: {why}", offer.version.id);
                     self.refusal = Some(shortened(&why));
@@ -450,6 +456,16 @@ mod tests {
         assert!(
             matches!(key.outcome().0, Err(SendError::Refused { accepted: Some(amount), .. }) if amount.versions == sent)
         );
+    }
+
+    /// A marker was removed at the origin and pruned at the replica, while its queue entry waited for a second send. The
+    /// replica refused the rebuilt marker, and the status reported the key as unsendable for an hour and a half.
+    #[test]
+    fn a_marker_that_is_gone_at_both_ends_does_not_fail_its_key() {
+        let mut key = offers(&[false]);
+        key.rebuilt_id = Some(key.offers[0].version.id.clone());
+        answer(&mut key, vec![Refused { why: "removed".into() }]);
+        assert!(key.window().is_none() && key.outcome().0.is_ok());
     }
 
     #[test]
