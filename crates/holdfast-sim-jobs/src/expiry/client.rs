@@ -142,6 +142,8 @@ impl KeyClient {
         let follows =
             |last: &Version| last.has_home_quorum && version.has_home_quorum || last.modified_ms < version.modified_ms;
         history.is_ordered &= history.versions.last().is_none_or(follows);
+        // A later null version would replace this one, and with it the date from which the older versions age.
+        history.is_ordered &= !version.id.is_null() || history.versions.iter().all(|old| old.id.is_null());
         history.versions.retain(|old| old.id != version.id);
         history.versions.push(version);
     }
@@ -151,6 +153,7 @@ impl KeyClient {
         let history = &mut self.history;
         let at = history.versions.len() - 1;
         let (key, id, node) = (history.key.clone(), history.versions[at].id, self.site.random_node());
+        history.removed_by_client.push(id);
         let removal = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
             let object = ObjectRef::new(&backend, &bucket, &key).at(Some(id));
@@ -200,7 +203,8 @@ impl KeyClient {
         let was_removable = unix_ms() >= self.history.removed_from_ms(at, self.rules, self.site.clock_lead_ms());
         let version = &mut self.history.versions[at];
         version.may_be_protected |= !matches!(protection, Protection::RetentionUntil(_));
-        if answer != Ok(Ok(())) {
+        // The removal of a null version is unconditional, so a retag does not stop one that is under way (rule V9).
+        if answer != Ok(Ok(())) || id.is_null() && was_removable {
             return;
         }
         version.kept_until_ms = match protection {

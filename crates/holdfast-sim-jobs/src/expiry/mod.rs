@@ -1,11 +1,15 @@
 //! The lifecycle job expires versions while clients put, retag, lock and remove them, and while nodes and clocks fail.
 //!
 //! No version may expire early, and after the faults every version that is due must expire. `client.rs` makes the
-//! requests for one key, and `oracle.rs` computes when its versions are due.
+//! requests for one key, and `oracle.rs` computes when its versions are due. `operator.rs` changes the rules and the
+//! versioning, and `evidence.rs` judges the job's requests.
 
 mod client;
 mod evidence;
+mod operator;
 mod oracle;
+
+use std::ops::Range;
 
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::planted::Planted;
@@ -15,14 +19,28 @@ use crate::objects;
 use crate::simulation::Simulation;
 use crate::site::{DAY_MS, Site, SiteOptions};
 use client::{BUCKET, HIDDEN, KeyClient, LOCKED, REMOVED, RETAGGED_EARLY, RETAGGED_LATE, UNDONE};
+use evidence::{LAST_MARKER_REMOVED, PASS_OVERTAKEN};
+use operator::{VERSIONING_CHANGED, manage_rules, manage_versioning};
 use oracle::{Folder, KeyHistory, Rules};
 
-pub const CASES: &[&str] = &[RETAGGED_EARLY, RETAGGED_LATE, LOCKED, UNDONE, HIDDEN, REMOVED];
+pub const CASES: &[&str] = &[
+    RETAGGED_EARLY,
+    RETAGGED_LATE,
+    LOCKED,
+    UNDONE,
+    HIDDEN,
+    REMOVED,
+    LAST_MARKER_REMOVED,
+    PASS_OVERTAKEN,
+    VERSIONING_CHANGED,
+];
 pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::ExpiryByPlainRead, 3),
-    (Planted::ExpiryIgnoresRetag, 9),
+    (Planted::ExpiryIgnoresRetag, 4),
     (Planted::SuccessorUnread, 0),
     (Planted::OwnClockTrusted, 10),
+    (Planted::ReplacedRulesApplied, 1),
+    (Planted::MarkerExpiresBesideAbsentMember, 14),
 ];
 
 const KEYS: u64 = 80;
@@ -68,10 +86,12 @@ pub async fn run(sim: Simulation) {
             tokio::spawn(site.clone().jump_clocks());
         }
     }
-    if rng.per_mille(500) {
+    // Only a pass whose deletions stall lasts longer than a change of the rules.
+    let withdraws = rng.per_mille(400);
+    if rng.per_mille(if withdraws { 850 } else { 300 }) {
         site.stall_deletions();
     }
-    site.take_requests();
+    site.take_recorded_requests();
     let mut working = Vec::new();
     for number in 0..KEYS {
         let folder = [Folder::Tagged, Folder::Scratch, Folder::Archive][rng.weighted(&[75, 17, 8])];
@@ -80,6 +100,7 @@ pub async fn run(sim: Simulation) {
             folder,
             versions: Vec::new(),
             is_ordered: true,
+            removed_by_client: Vec::new(),
         };
         let client = KeyClient {
             sim: sim.clone(),
@@ -90,16 +111,17 @@ pub async fn run(sim: Simulation) {
         };
         working.push(tokio::spawn(client.work(rng.below(FAULTS_MS * 3 / 4))));
     }
-    tokio::join!(set_rules(&sim, &site, rules), site.heal_after(FAULTS_MS));
+    let (withdrawals_us, (), ()) = tokio::join!(
+        manage_rules(&sim, &site, rules, withdraws),
+        manage_versioning(&sim, &site, versioning),
+        site.heal_after(FAULTS_MS)
+    );
     let mut clients = Vec::new();
     for work in working {
         clients.push(work.await.expect("a panic ends the run"));
     }
     await_expiries(&sim, &site, &clients).await;
-    let histories = Vec::from_iter(clients.iter().map(|client| &client.history));
-    if let Some(found) = evidence::check(&site.take_requests(), &histories) {
-        sim.violation("ExpiryConfirmed", format_args!("{found}"));
-    }
+    check_requests(&sim, &site, &clients, &withdrawals_us);
     for mut client in clients {
         for at in 0..client.history.versions.len() {
             // All hints are delivered by now.
@@ -114,12 +136,18 @@ pub async fn run(sim: Simulation) {
     }
 }
 
-async fn set_rules(sim: &Simulation, site: &Site, rules: Rules) {
-    sim.sleep_ms(rules.from_ms.saturating_sub(unix_ms())).await;
-    let setting = site.retry("set the rules", move |backend| async move {
-        objects::set_lifecycle(&backend, BUCKET, &rules.document()).await
-    });
-    setting.await;
+fn check_requests(sim: &Simulation, site: &Site, clients: &[KeyClient], withdrawals_us: &[Range<u64>]) {
+    let histories = Vec::from_iter(clients.iter().map(|client| &client.history));
+    let requests = site.take_recorded_requests();
+    if let Some(found) = evidence::check_versions(&requests, &histories) {
+        sim.violation("ExpiryConfirmed", found);
+    }
+    if let Some(found) = evidence::check_last_markers(sim, &requests, &histories) {
+        sim.violation("LastMarkerKept", found);
+    }
+    if let Some(found) = evidence::check_rules(sim, &requests, &histories, withdrawals_us) {
+        sim.violation("RulesInForce", found);
+    }
 }
 
 async fn await_expiries(sim: &Simulation, site: &Site, clients: &[KeyClient]) {

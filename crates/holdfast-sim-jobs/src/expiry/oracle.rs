@@ -9,7 +9,7 @@ use crate::site::DAY_MS;
 
 pub(super) const NEVER: u64 = u64::MAX;
 /// No object reaches this age within a run, except by a clock that has jumped.
-const ARCHIVE_DAYS: u64 = 100_000;
+pub(super) const ARCHIVE_DAYS: u64 = 100_000;
 
 /// The prefix of a key, which selects its rule.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +56,8 @@ pub(super) struct KeyHistory {
     pub(super) versions: Vec<Version>,
     /// Whether the order of the versions is certain. An unknown outcome, or a sloppy quorum with clock skew, clears it.
     pub(super) is_ordered: bool,
+    /// The versions that the client has tried to remove. Every other removal is the job's.
+    pub(super) removed_by_client: Vec<VersionId>,
 }
 
 /// As in S3, a period ends at the next midnight.

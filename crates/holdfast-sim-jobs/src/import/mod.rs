@@ -73,6 +73,7 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::RemovalBeforeCopy, 0),
     (Planted::ListingBelieved, 4),
     (Planted::CopyReplacesLockedNull, 4),
+    (Planted::ChangedAttributesSkipped, 5),
 ];
 
 /// An import must be finished this long after the last fault.

@@ -9,7 +9,7 @@ use holdfast_core::node::Node;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::ClientToken;
-use holdfast_core::wire::request::{Answer, ClientRequest, Put, Request};
+use holdfast_core::wire::request::{Answer, ClientRequest, Put};
 use holdfast_objects::backend::Backend;
 use holdfast_sim::checkers::Promise;
 use holdfast_sim::factors::{FactorSet, Feature};
@@ -21,6 +21,7 @@ use holdfast_sim::world::{ClientEvent, Process, World, WorldStep};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
+use super::requests::RecordedRequest;
 use super::stalls::WriteStalls;
 use crate::simulation::Simulation;
 use crate::system;
@@ -47,7 +48,7 @@ pub(super) struct Cluster {
     /// Where each backend receives datagrams. They bypass the simulated network.
     pub(super) inboxes: BTreeMap<NodeId, mpsc::UnboundedSender<(NodeId, Bytes)>>,
     /// The backends' requests with their times, once a workload has asked for them.
-    pub(super) requests: Option<Vec<(u64, Request)>>,
+    pub(super) requests: Option<Vec<RecordedRequest>>,
     waiting: BTreeMap<ClientToken, oneshot::Sender<Answer>>,
 }
 
@@ -105,9 +106,7 @@ impl Cluster {
     }
 
     pub(super) fn submit(&mut self, node: usize, request: ClientRequest) -> oneshot::Receiver<Answer> {
-        if let Some(requests) = &mut self.requests {
-            requests.push((system::now_us(), request.what.clone()));
-        }
+        self.record(node, &request.what);
         let timeout_us = u64::from(request.deadline_ms) * 1_000 + ANSWER_GRACE_US;
         let token = self.world_now().0.submit(node, request, None, timeout_us);
         let (sender, answer) = oneshot::channel();

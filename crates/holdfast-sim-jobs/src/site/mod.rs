@@ -6,6 +6,7 @@
 mod cluster;
 mod driver;
 mod plan;
+mod requests;
 mod rows;
 mod server;
 mod stalls;
@@ -31,6 +32,7 @@ use crate::simulation::Simulation;
 use cluster::Cluster;
 use driver::SiteDriver;
 pub use plan::{DAY_MS, FixedHardware, REAL_DAY_MS, SiteOptions};
+pub use requests::RecordedRequest;
 pub use stalls::WriteStalls;
 pub use unknown_outcomes::UNKNOWN_OUTCOME;
 
@@ -227,7 +229,8 @@ impl Site {
 
     /// The requests that backends have made since the last call, each with its time in microseconds.
     pub fn take_requests(&self) -> Vec<(u64, Request)> {
-        self.cluster.lock().requests.replace(Vec::new()).unwrap_or_default()
+        let recorded = self.take_recorded_requests().into_iter();
+        recorded.map(|recorded| (recorded.at_us, recorded.request)).collect()
     }
 
     pub fn stall_writes(&self, stalls: WriteStalls) {
