@@ -43,9 +43,9 @@ pub enum Planted {
     FilledFromOneHome,
     /// Bug against V9: A noncurrent version expires without a confirmed read of its successor.
     SuccessorUnread,
-    /// Bug against J1: A lifecycle pass goes on deleting by rules that have been replaced.
+    /// Bug against B4: A lifecycle pass goes on deleting by rules that have been replaced.
     ReplacedRulesApplied,
-    /// Bug against J1: A key's last delete marker expires while a member that may hold a hint is down.
+    /// Bug against V9: A key's last delete marker expires while a member that may hold a hint is down.
     MarkerExpiresBesideAbsentMember,
     /// Bug against Q3: R homes answer a read without the holders of hints, although the homes have just returned from
     /// an outage.
@@ -177,7 +177,7 @@ pub enum Planted {
     CopyGetsNewId,
     /// Bug against M6: A get serves an imported object without checking the source.
     CopyBelieved,
-    /// Bug against M6: An import's pass skips a copied version whose tags or lock have changed at the source.
+    /// Bug against M4: An import's pass skips a copied version whose tags or lock have changed at the source.
     ChangedAttributesSkipped,
     /// Bug against M6: A get does not report that a client has removed a version.
     RemovalUntold,
