@@ -35,9 +35,10 @@ fn a_write_gives_each_home_its_fragment_and_nothing_else() {
 #[test]
 fn the_timeout_of_the_homes_begins_after_the_encoding_and_ends_by_half_of_the_deadline() {
     for (encoding_ms, homes_ms, fallbacks) in [
-        (4_950, 100, 0),
+        (4_000, 4_900, 0),
+        (4_000, 5_100, 1),
         (9_000, 0, 0),
-        (0, 5_500, 1),
+        (13_000, 1_900, 0),
         (13_000, 2_500, 1),
         (15_500, 0, 1),
     ] {
@@ -49,6 +50,9 @@ fn the_timeout_of_the_homes_begins_after_the_encoding_and_ends_by_half_of_the_de
         cluster.pass_ms(encoding_ms);
         let encoded = cluster.held_codings.take().unwrap().remove(0);
         cluster.feed(a, encoded);
+        // A repair makes the late home send messages. A silent one would be given up much sooner (rule Q2).
+        cluster.pass_ms(1);
+        cluster.repair(d);
         cluster.pass_ms(homes_ms);
         cluster.end_delays();
         assert_eq!(cluster.answer(), Answer::ChunkWritten);
