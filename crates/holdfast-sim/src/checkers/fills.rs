@@ -10,6 +10,8 @@ use holdfast_core::types::bucket::Copies;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::storage::Space;
 
+use super::Promise;
+
 /// A new home must copy these spaces, besides the acceptor states.
 const FILLED_SPACES: [Space; 3] = [Space::Rows, Space::Uploads, Space::Parts];
 
@@ -36,19 +38,15 @@ impl Fills {
         self.0.entry((stamp, source)).or_default().is_copied = true;
     }
 
-    /// Checks a member that reports itself filled in a joint layout, for buckets with these numbers of copies.
+    /// Checks a member that reports itself filled in a joint layout, for buckets with these numbers of copies. Enough
+    /// sources must have sent their last page, and enough must have been asked for every space.
     #[must_use]
-    pub fn check_new_home(&self, layout: &Layout, node: NodeId, copies: &[Copies]) -> Option<String> {
-        let is_new = |old: &[NodeId], new: &[NodeId]| new.contains(&node) && !old.contains(&node);
-        self.check(layout, node, copies, is_new, |source| source.is_copied)
-    }
-
-    /// Like [`Self::check_new_home`], but counts only the sources that were asked for every space.
-    #[must_use]
-    pub fn check_spaces(&self, layout: &Layout, node: NodeId, copies: &[Copies]) -> Option<String> {
+    pub fn check_new_home(&self, layout: &Layout, node: NodeId, copies: &[Copies]) -> Option<(Promise, String)> {
         let is_new = |old: &[NodeId], new: &[NodeId]| new.contains(&node) && !old.contains(&node);
         let is_whole = |source: &Source| FILLED_SPACES.iter().all(|space| source.asked_spaces.contains(space));
-        self.check(layout, node, copies, is_new, is_whole)
+        let check =
+            |promise, counts: fn(&Source) -> bool| Some((promise, self.check(layout, node, copies, is_new, counts)?));
+        check(Promise::FilledFirst, |source| source.is_copied).or_else(|| check(Promise::AllSpacesFilled, is_whole))
     }
 
     /// Checks a member that ends the refill of its lost disk.

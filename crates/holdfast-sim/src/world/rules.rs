@@ -164,20 +164,10 @@ impl World {
                 result: Ok(LayoutReply::Report(report)),
                 ..
             } if is_current && report.is_filled && layout.is_joint() => {
-                let (fills, copies) = (
-                    &rules.fills[from],
-                    &Vec::from_iter(report.copies.iter().map(|n| (*n).into())),
-                );
-                monitor.report(
-                    now_us,
-                    Promise::FilledFirst,
-                    fills.check_new_home(layout, of.id, copies),
-                );
-                monitor.report(
-                    now_us,
-                    Promise::AllSpacesFilled,
-                    fills.check_spaces(layout, of.id, copies),
-                );
+                let copies = Vec::from_iter(report.copies.iter().map(|n| (*n).into()));
+                if let Some((promise, what)) = rules.fills[from].check_new_home(layout, of.id, &copies) {
+                    monitor.violated(now_us, promise, what);
+                }
             }
             Message::GcReply {
                 result: Ok(GcReply::Hints(held)),
