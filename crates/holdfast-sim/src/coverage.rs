@@ -22,6 +22,8 @@ listed_enum! {
         ReadsFailed,
         /// A get answered without a quorum of homes and without a hint (rule Q6).
         AbsencesProven,
+        /// A get had to read a hint of its key (rule Q3).
+        HintReadsJudged,
         /// A collector told another home to erase tombstones (rule G1).
         GatesJudged,
         /// A blind put wrote a second time, above the siblings in the replies (rule D4).

@@ -9,8 +9,8 @@ use holdfast_core::types::planted::Planted;
 
 use crate::factors::FaultKind::{
     self, ClockJump, DiskFull, DiskRefusesWrites, FalseNews, HostCutOff, HostPowerCut, Kill, LateDelivery, Loss,
-    LostAnswers, OneWayCut, Partition, Pause, PiecesLost, PowerCut, Reorder, Rot, RowsLost, ShiftingOutage, SlowDisk,
-    WrongCodec, WrongParity,
+    LostAnswers, Partition, Pause, PiecesLost, PowerCut, Reorder, Rot, RowsLost, ShiftingOutage, SlowDisk, WrongCodec,
+    WrongParity,
 };
 use crate::factors::Feature::{
     self, BudgetSpent, Collection, Copies, DeadMember, DeletedBuckets, Erasure, FiveCopies, Hosts, LongAbsence,
@@ -34,7 +34,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::OutdatedHomeBelieved, &[Plain, Rounds], &[Partition], 4),
     (Planted::WitnessesNotNeeded, &[Plain], &[ShiftingOutage, Kill], 9),
     (Planted::PromiseLoweredByCommit, &[Rounds], &[Reorder], 0),
-    (Planted::HeldHintsPassGate, &[Plain, Collection], &[OneWayCut, Partition], 329),
+    (Planted::HeldHintsPassGate, &[Plain, Collection], &[FalseNews], 1),
     (Planted::FilledFromOneHome, &[Members], &[Loss], 2),
     (Planted::ReturnedHomesSuffice, &[Plain], &[ShiftingOutage], 36),
     (Planted::MissedWriteNotHinted, &[Rounds], &[ShiftingOutage], 40),

@@ -67,6 +67,8 @@ pub enum Promise {
     HomesFirst,
     /// With stand-ins, a read misses an acknowledged write only in the cases that the manual lists (rules Q3, Q6, H4).
     ReadsCurrent,
+    /// A get reads the hints that its coordinator holds or must know of, or names their holders as unheard (rule Q3).
+    HintsRead,
     /// A listing shows what gets would find (rule Q4).
     ListingsMatch,
     /// Chunks are removed only if no disk names them (rules D10, G1).

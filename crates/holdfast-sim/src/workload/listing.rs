@@ -44,6 +44,14 @@ impl Listing {
         }
     }
 
+    /// Lists one folder from its beginning, mostly with its subfolders as common prefixes.
+    pub(super) fn of_folder(rng: &mut Rng, target: TestBucket, folder: &str) -> Self {
+        let mut listing = Self::in_full(rng, target);
+        folder.clone_into(&mut listing.list.prefix);
+        listing.list.delimiter = if rng.per_mille(800) { "/" } else { "" }.to_owned();
+        listing
+    }
+
     /// Lists everything.
     pub(super) fn in_full(rng: &mut Rng, target: TestBucket) -> Self {
         let mut listing = Self::new(rng, target);

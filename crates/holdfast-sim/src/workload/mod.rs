@@ -12,6 +12,7 @@ mod chunked;
 mod listing;
 mod operation;
 mod registry;
+mod renames;
 mod session;
 mod upload;
 
@@ -64,6 +65,7 @@ enum Task {
     ChunkReads(u64),
     Upload(Box<upload::Upload>),
     Listing(Box<listing::Listing>),
+    Renames(renames::Renames),
     Count(Option<TestBucket>),
     Registry(registry::RegistryChange),
 }
@@ -79,6 +81,7 @@ impl Task {
             }
             Self::Upload(task) => task.next(cx, outcome),
             Self::Listing(task) => task.next(cx, outcome),
+            Self::Renames(task) => task.next(cx),
             Self::Count(target) => target
                 .take()
                 .map(|target| PlannedRequest::read(cx, Request::Count(target.settings))),
@@ -116,7 +119,7 @@ pub struct Workload {
     phase: Phase,
     think_us_max: u64,
     /// How often clients choose each kind of task.
-    task_weights: [u64; 8],
+    task_weights: [u64; 9],
     probes: Vec<Task>,
     counts: BTreeMap<BucketId, ObjectCount>,
 }
@@ -139,8 +142,8 @@ impl Workload {
             phase: Phase::Preparing,
             think_us_max: plan.think_us_max,
             task_weights: match plan.erasure {
-                None => [60, 9, 7 * uploads, 14, 3, 4, 4, 0],
-                Some(_) => [30, 15, 3 * uploads, 5, 1, 2, 2, 42],
+                None => [60, 9, 7 * uploads, 14, 3, 4, 4, 0, 5],
+                Some(_) => [30, 15, 3 * uploads, 5, 1, 2, 2, 42, 2],
             },
             probes: Vec::new(),
             counts: BTreeMap::new(),
@@ -230,7 +233,8 @@ impl Workload {
             4 => Task::Count(Some(target)),
             5 => Task::Session(session::Session::new(rng, self.buckets.system.clone())),
             6 => Task::Registry(registry::RegistryChange::of_access_key()),
-            _ => Task::ChunkReads(rng.between(1, 6)),
+            7 => Task::ChunkReads(rng.between(1, 6)),
+            _ => Task::Renames(renames::Renames::new(rng, target)),
         }
     }
 

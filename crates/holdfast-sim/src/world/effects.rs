@@ -298,6 +298,7 @@ impl World {
         let is_at_risk = is_at_risk || monitor.versions.is_some() && matches!(envelope.message, Message::Write(_));
         let is_racing = monitor.chosen.is_some() && self.faults_from_us.is_some();
         if is_at_risk && is_racing && !self.healed && self.rng.per_mille(self.plan.round_loss)
+            || self.is_missed(monitor, to, &envelope.message)
             || self.disturb_change(monitor, [from, to], &envelope.message)
         {
             self.contacts[from][to].dropped_us = self.now_us;

@@ -165,6 +165,7 @@ pub struct World {
     /// The completions of disk operations that hang.
     hanging: Vec<Event>,
     outage: outage::Outage,
+    missed_writes: Vec<outage::MissedWrites>,
     absence: absence::Absence,
     gateway: Option<gateway::SimulatedGateway>,
     in_flight: BTreeMap<ClientToken, InFlight>,
@@ -235,6 +236,7 @@ impl World {
             rules: rules::RuleEvidence::new(ids.len()),
             hanging: Vec::new(),
             outage: outage::Outage::default(),
+            missed_writes: Vec::new(),
             absence: absence::Absence::default(),
             gateway: None,
             in_flight: BTreeMap::new(),

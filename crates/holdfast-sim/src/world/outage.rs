@@ -3,7 +3,11 @@
 //! A simulated member has few keys, and would catch up within milliseconds. A real one stays outdated for long, because
 //! thousands of other keys come first. So after an outage the world holds back comparisons, repairs and handoffs,
 //! and the members that have stayed may be so busy with them that they answer reads late.
+//!
+//! A client can also ask for the smallest outage: one home misses the writes of one key for a moment.
 
+use holdfast_core::types::bucket::Copies;
+use holdfast_core::types::place::Place;
 use holdfast_core::wire::message::{Message, WritePurpose};
 
 use super::World;
@@ -15,6 +19,8 @@ const AWAY_US: (u64, u64) = (2_000_000, 10_000_000);
 const BACKLOG_US_MAX: u64 = 6_000_000;
 /// A busy member answers reads only at multiples of this time.
 const BUSY_US: u64 = 400_000;
+/// How long a home misses the writes of a key.
+const MISSED_US: u64 = 300_000;
 
 #[derive(Default)]
 pub(super) struct Outage {
@@ -42,7 +48,46 @@ impl Outage {
     }
 }
 
+/// Until when a member misses the writes of a place.
+pub(super) struct MissedWrites {
+    place: Place,
+    member: usize,
+    until_us: u64,
+}
+
 impl World {
+    /// Lets one home miss the next writes of a place, unless faults have ended or the run has none. `turn` selects it.
+    pub(crate) fn miss_writes(&mut self, place: Place, copies: Copies, turn: usize) {
+        let homes = self.layout.new_homes(place.partition, copies);
+        let until_us = self.now_us + MISSED_US;
+        if let Some(member) = self.number_of(homes[turn % homes.len()])
+            && self.faults_from_us.is_some()
+            && !self.plan.is_calm()
+        {
+            self.missed_writes
+                .retain(|missed| missed.until_us > self.now_us && missed.place != place);
+            self.missed_writes.push(MissedWrites {
+                place,
+                member,
+                until_us,
+            });
+        }
+    }
+
+    /// Whether a message is lost because of [`Self::miss_writes`], or as a handoff in a seed that loses them.
+    pub(super) fn is_missed(&self, monitor: &Monitor, to: usize, message: &Message) -> bool {
+        let Message::Write(write) = message else { return false };
+        let is_meant = |missed: &MissedWrites| missed.member == to && missed.place == write.place;
+        let is_missed = (self.missed_writes.iter()).any(|missed| is_meant(missed) && self.now_us < missed.until_us);
+        !self.healed && (is_missed || write.purpose == WritePurpose::Handoff && self.loses_handoffs(monitor))
+    }
+
+    /// Whether no hint is delivered until the faults end. Its holder then pauses for long, so a collection meets old
+    /// hints and no new ones (rule G1). These are half of the seeds whose collectors do not probe for hints.
+    fn loses_handoffs(&self, monitor: &Monitor) -> bool {
+        self.plan.forgets() && self.plan.seed % 4 == 1 && !self.plan.is_calm() && !monitor.has_real_jobs
+    }
+
     /// Returns how long the outage lasts. `None`: the last one is not over, and two would leave no quorum.
     pub(super) fn begin_outage(&mut self, monitor: &mut Monitor) -> Option<u64> {
         (self.outage.backlog_ends_us <= self.now_us).then(|| self.kill_minority(monitor))

@@ -3,6 +3,8 @@
 //! A read that lacks an acknowledged write needs one of the exceptions in `docs/use/consistency.md`, "Reads during
 //! failures". A read that asks a stand-in needs a reason for each home that it has left out (rule Q3).
 
+mod holders;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use holdfast_core::layout::{Layout, N_ALL};
@@ -154,6 +156,10 @@ impl World {
                     let place = place.of_version(version.unwrap_or_default());
                     self.check_homes_first(monitor, reader, &open, &place, got);
                     self.check_absence_proven(monitor, reader, &open, &place, got);
+                }
+                if let Some(version) = version {
+                    let place = Place::of(&get.settings, &get.key.key, self.layout.partition_bits());
+                    self.check_holders_asked(monitor, reader, &open, &place.of_version(version), got);
                 }
                 let shown = match version {
                     Some(version) => Shown::Version(version, got.record.clone()),
