@@ -8,9 +8,9 @@
 use holdfast_core::types::planted::Planted;
 
 use crate::factors::FaultKind::{
-    self, ClockJump, DiskFull, DiskRefusesWrites, FalseNews, HostCutOff, HostPowerCut, Kill, LateDelivery, Loss,
-    LostAnswers, Partition, Pause, PiecesLost, PowerCut, Reorder, Rot, RowsLost, ShiftingOutage, SlowDisk, WrongCodec,
-    WrongParity,
+    self, ClockJump, DiskFull, DiskLost, DiskRefusesWrites, Duplication, FalseNews, HostCutOff, HostPowerCut, Kill,
+    LateDelivery, Loss, LostAnswers, Partition, Pause, PiecesLost, PowerCut, Reorder, Rot, RowsLost, ShiftingOutage,
+    SlowDisk, WrongCodec, WrongParity,
 };
 use crate::factors::Feature::{
     self, BudgetSpent, Collection, Copies, DeadMember, DeletedBuckets, Erasure, FiveCopies, Hosts, LongAbsence,
@@ -35,6 +35,12 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::WitnessesNotNeeded, &[Plain], &[ShiftingOutage, Kill], 9),
     (Planted::PromiseLoweredByCommit, &[Rounds], &[Reorder], 0),
     (Planted::HeldHintsPassGate, &[Plain, Collection], &[FalseNews], 1),
+    (Planted::RepeatedAcceptUnsynced, &[Rounds], &[Duplication, SlowDisk], 0),
+    (Planted::ReceiptsOmittedEarly, &[Rounds], &[Loss], 0),
+    (Planted::StrayNotListed, &[Erasure], &[Partition], 0),
+    (Planted::RefillEndsEarly, &[Collection], &[DiskLost], 0),
+    (Planted::PartsNotFilled, &[Members], &[Loss], 0),
+    (Planted::LastVoteContinued, &[Members], &[Loss], 1),
     (Planted::FilledFromOneHome, &[Members], &[Loss], 2),
     (Planted::ReturnedHomesSuffice, &[Plain], &[ShiftingOutage], 36),
     (Planted::MissedWriteNotHinted, &[Rounds], &[ShiftingOutage], 40),
