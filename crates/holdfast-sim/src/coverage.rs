@@ -70,6 +70,8 @@ listed_enum! {
         ChunkedBodiesRead,
         UploadsCompleted,
         UploadsAborted,
+        /// A client sent a completion after the upload was aborted, or after its object was replaced.
+        LateCompletions,
         /// Answers that did not reach their clients.
         AnswersLost,
         /// A node refused a write because its disk was full.

@@ -167,6 +167,9 @@ impl Monitor {
             if change.space == Space::Rows && change.after.is_none() {
                 self.erased_versions.insert(change.key.clone());
             }
+            if let (Space::Rows, Some((place, _))) = (change.space, Place::parse(&change.key)) {
+                truth.holders.entry(place.version).or_default().insert(node);
+            }
             if let Err((promise, what)) = versions::check_row(truth, &mut self.coverage, change) {
                 self.violated(now_us, promise, format!("on n{}: {what}", node.0));
             }
@@ -232,6 +235,8 @@ impl Monitor {
             };
             let found = retries::check_issue(&self.truth, key, before.as_ref(), sibling, cause);
             self.report(now_us, Promise::OneWriteOneSibling, found);
+            let found = uploads::check_issue(&self.truth, write);
+            self.report(now_us, Promise::ReplacedNeverReturns, found);
             if change.space == Space::Hints {
                 self.coverage.note(Situation::StandInCoordinated);
             }

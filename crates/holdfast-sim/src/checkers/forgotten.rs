@@ -285,7 +285,7 @@ fn each_named(disk: &MemoryStore, name: &mut dyn FnMut(PartId, &Reference<'_>)) 
 }
 
 /// A part's key without its last two bytes, the part's number, is the key of its upload.
-fn upload_key_of(part: &[u8]) -> &[u8] {
+pub(super) fn upload_key_of(part: &[u8]) -> &[u8] {
     &part[..part.len().saturating_sub(2)]
 }
 

@@ -16,12 +16,14 @@ pub mod fills;
 pub mod forgotten;
 pub mod gates;
 pub mod hosts;
+pub mod judged;
 pub mod layouts;
 pub mod linearizable;
 pub mod listing;
 pub mod lives;
 pub mod loaded;
 pub mod membership;
+pub mod names;
 pub mod pieces;
 pub mod replaced;
 pub mod retries;
@@ -154,6 +156,10 @@ pub enum Promise {
     VotesKept,
     /// A round proposes and commits only after a majority of the homes has synced its votes (rules C1, C3).
     MajorityVoted,
+    /// A round decides only by versions that a majority will have when it answers (rules C3, V7).
+    JudgedVersionsSpread,
+    /// A member tells a collector of every part that its siblings, uploads and proposals name (rule D10).
+    NamesReported,
     /// No tombstone is erased unless all members were without hints of its partition for a whole gate (rule G1).
     GateHeld,
     /// A get without a quorum of homes answers only if witnesses vouch for the silent homes (rule Q6).

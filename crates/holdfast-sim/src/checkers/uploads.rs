@@ -5,7 +5,7 @@ use holdfast_core::types::ids::{BucketId, UploadId};
 use holdfast_core::wire::format::rows::decode_upload;
 use holdfast_core::wire::request::{UploadInfo, UploadPart, UploadState};
 
-use crate::truth::{EPOCH_MS, Truth};
+use crate::truth::{EPOCH_MS, Truth, WriteIx};
 
 /// The upload in a row, if its deadline passed before the run began. Such a row comes from a clock
 /// that is more than seven days behind, when no two others could contradict it (rule S4). A node
@@ -14,6 +14,21 @@ use crate::truth::{EPOCH_MS, Truth};
 pub fn born_expired(row: &[u8]) -> Option<UploadId> {
     let info = decode_upload(row).ok()?.info;
     (info.commit_deadline_ms < EPOCH_MS).then_some(info.id)
+}
+
+/// Whether a write is replaced, and none of its attempts may take effect late (rule D7).
+#[must_use]
+pub fn is_replaced_for_good(truth: &Truth, write: WriteIx) -> bool {
+    let write = truth.write(write);
+    write.replaced_us.is_some() && !write.abandoned
+}
+
+/// Checks a write that gets a new dot. A replaced object's chunks may be gone, so no completion may write it again (rule D10).
+#[must_use]
+pub fn check_issue(truth: &Truth, write: WriteIx) -> Option<String> {
+    let id = UploadId(truth.write(write).request.0);
+    (truth.uploads.get(id).is_some() && is_replaced_for_good(truth, write))
+        .then(|| format!("upload {id} is completed again after its object was replaced"))
 }
 
 /// Checks an upload and its parts. The read began at `asked_us`.

@@ -38,6 +38,13 @@ impl VoteChange {
         })
     }
 
+    /// The row key and the ballot of the round, if this write may be a promise.
+    #[must_use]
+    pub fn promise(&self) -> Option<(Vec<u8>, Ballot)> {
+        let is_commit = (self.before.as_ref()).is_some_and(|before| before.committed != self.after.committed);
+        (!is_commit && self.after.accepted < self.after.promised).then(|| (self.key.clone(), self.after.promised))
+    }
+
     /// Checks that none of the three ballots falls.
     #[must_use]
     pub fn check(&self, member: usize) -> Option<String> {

@@ -18,7 +18,7 @@ use holdfast_core::types::lock::{Lock, Retention, RetentionMode};
 use holdfast_core::types::record::Sibling;
 use holdfast_core::types::version::VersionRank;
 
-use super::{EPOCH_MS, WrittenObject};
+use super::{EPOCH_MS, NodeIx, WrittenObject};
 
 /// How far all clocks together may be ahead, in milliseconds. Only one at a time is off by more.
 const CLOCKS_AHEAD_MS: u64 = 21_000;
@@ -99,11 +99,18 @@ pub struct VersionsTruth {
     pub changes: BTreeMap<BucketId, Vec<(u64, u64)>>,
     /// The puts that a coordinator has answered with stand-ins in the quorum, whether or not the answer arrived.
     pub ranked_by_stand_ins: BTreeSet<(VersionId, Dot)>,
+    /// The members that have ever stored a version as its home.
+    pub holders: BTreeMap<VersionId, BTreeSet<NodeIx>>,
 }
 
 impl VersionsTruth {
     pub fn key(&mut self, key: &ObjectKey) -> &mut KeyHistory {
         self.keys.entry((key.bucket, key.key.clone())).or_default()
+    }
+
+    #[must_use]
+    pub fn history_of(&self, key: &ObjectKey) -> Option<&KeyHistory> {
+        self.keys.get(&(key.bucket, key.key.clone()))
     }
 
     pub fn keys_of(&self, bucket: BucketId) -> impl Iterator<Item = (&str, &KeyHistory)> {

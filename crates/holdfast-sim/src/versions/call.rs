@@ -20,6 +20,8 @@ use crate::truth::versions::{Action, Expected, Fate, VersionWrite, VersionsTruth
 pub(super) enum Task {
     /// A write or one of its first steps, with the steps that follow, last first.
     Write(Vec<Request>),
+    /// Repeats a completion under a condition that never holds, so that a round can only report an earlier attempt.
+    Repeat,
     Get,
     ReadBack(Box<ReadBack>),
     List(Listing),

@@ -144,6 +144,10 @@ impl VersionClients {
         let bucket = &mut self.buckets.all[call.bucket];
         match (&call.task, answer) {
             (Task::Write(_), answer) => writes::answered(call, &answer, bucket, now_us, monitor),
+            (Task::Repeat, answer) => {
+                writes::check_repetition(&answer, now_us, monitor);
+                None
+            }
             (Task::Get, Answer::Got(got)) => {
                 let Request::Get(get) = &call.what else { return None };
                 let read_back = ReadBack::of(get.settings, &got)
@@ -287,10 +291,12 @@ impl Clients for VersionClients {
             Answer::WriteFailed(error) => !matches!(error.fault, WriteFault::Unmet(_)),
             answer => matches!(answer, Answer::ReadFailed(_)),
         };
-        self.calls[client] = match answer {
+        let follow_up = writes::follow_up(&mut self.rng, &call).filter(|_| self.phase == Phase::Working);
+        let next = match answer {
             Some(answer) if !has_failed(&answer) => self.answered(call, answer, world, monitor),
             answer => self.failed(call, answer.as_ref(), world.now_us, monitor),
         };
+        self.calls[client] = next.or(follow_up);
         let rests = self.calls[client].is_none() && self.phase == Phase::Working && self.rng.per_mille(600);
         let pause_us = if rests {
             self.beat_us - world.now_us % self.beat_us

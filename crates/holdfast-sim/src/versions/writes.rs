@@ -12,6 +12,7 @@ use holdfast_core::wire::request::{
 
 use super::buckets::{KnownBucket, SeenVersion};
 use super::call::{Call, Task, report, truth};
+use crate::checkers::Promise;
 use crate::checkers::bodies::bytes_of;
 use crate::checkers::versions::check_ack;
 use crate::coverage::Situation;
@@ -88,6 +89,56 @@ pub(super) fn draw(rng: &mut Rng, bucket: &KnownBucket, world: &World, has_uploa
 /// A write that must succeed once the faults have ended.
 pub(super) fn probe(rng: &mut Rng, bucket: &KnownBucket) -> Call {
     Draft::new(bucket, bucket.settings(), bucket.draw_key(rng), 0).small(rng)
+}
+
+/// Now and then a round follows a write at once, whatever its outcome was, while some homes may still lack it. That is a
+/// deletion or the same completion, under a condition that never holds.
+pub(super) fn follow_up(rng: &mut Rng, call: &Call) -> Option<Call> {
+    let never = || Some(Box::new(WriteCondition::matching("no object".to_owned())));
+    match (&call.task, &call.what) {
+        (Task::Write(_), Request::Put(put))
+            if !put.needs_round() && put.settings.versioning.has_versions() && rng.per_mille(250) =>
+        {
+            let deletion = Put {
+                context: None,
+                value: PutValue::Deletion,
+                condition: never(),
+                ..put.clone()
+            };
+            Some(Call::new(call.bucket, Request::Put(deletion), Task::Write(Vec::new())))
+        }
+        (Task::Write(_), Request::Upload(upload)) if rng.per_mille(500) => {
+            let mut upload = upload.clone();
+            let UploadStep::Complete { condition, .. } = &mut upload.step else {
+                return None;
+            };
+            *condition = never();
+            Some(Call::new(call.bucket, Request::Upload(upload), Task::Repeat))
+        }
+        _ => None,
+    }
+}
+
+/// A round that reports the version of an earlier attempt must have brought it to a majority (rule C3).
+pub(super) fn check_repetition(answer: &Answer, now_us: u64, monitor: &mut Monitor) {
+    // While the homes change, an answer lists two sets of them.
+    if let Answer::Put(outcome) = answer
+        && !outcome.version.is_null()
+        && !monitor.truth.has_moved
+    {
+        let holders = truth(monitor)
+            .holders
+            .get(&outcome.version)
+            .cloned()
+            .unwrap_or_default();
+        let found = (2 * holders.len() <= outcome.preference_list.len()).then(|| {
+            format!(
+                "a round reports version {}, which only {holders:?} have",
+                outcome.version
+            )
+        });
+        monitor.report(now_us, Promise::JudgedVersionsSpread, found);
+    }
 }
 
 /// Now and then a job expires what a get has just shown (rules D6, V9).
@@ -297,7 +348,7 @@ pub(super) fn answered(
     let Answer::Put(outcome) = answer else {
         write.fate = Fate::Refused;
         let found = (!write.ranks.is_empty()).then(|| format!("{} got {answer:?}, but is on a disk", write.request));
-        monitor.report(now_us, crate::checkers::Promise::OneOutcome, found);
+        monitor.report(now_us, Promise::OneOutcome, found);
         let is_locked = matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::Unmet(Unmet::Locked));
         monitor.coverage.note(if is_locked {
             Situation::LocksObeyed

@@ -13,7 +13,7 @@ use super::operation::PlannedRequest;
 use super::{TaskContext, fresh_request};
 use crate::plan::{BucketPlan, ContextStyle, SeedPlan};
 use crate::rng::Rng;
-use crate::truth::{ClientContext, KeyIx, Truth, WrittenObject, copies_of};
+use crate::truth::{ClientContext, KeyIx, Truth, WriteIx, WrittenObject, copies_of};
 
 /// Contexts of a key that clients remember.
 const KNOWN_MAX: usize = 6;
@@ -38,6 +38,8 @@ pub struct TestBuckets {
 /// What clients have seen.
 #[derive(Debug, Default)]
 pub struct ClientMemory {
+    /// The completions that were acknowledged, oldest first.
+    pub(super) completions: Vec<(WriteIx, Request)>,
     known: BTreeMap<KeyIx, VecDeque<ClientContext>>,
     /// Buckets that were created.
     pub(crate) made: BTreeSet<String>,

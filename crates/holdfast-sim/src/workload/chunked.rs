@@ -13,14 +13,11 @@ use crate::rng::Rng;
 use crate::truth::{EPOCH_MS, WrittenObject};
 use crate::world::PATIENT_DEADLINE_MS;
 
-/// Time to commit a part of an upload, counted from its beginning (rule D10).
-pub(super) const PART_COMMIT_MS: u64 = 24 * 3_600 * 1_000;
-
 /// The chunks of a part that is being written.
 #[derive(Clone, Debug)]
 pub(super) struct Chunks {
     pub(super) part: ManifestPart,
-    commit_deadline_ms: u64,
+    pub(super) commit_deadline_ms: u64,
     next: u32,
 }
 

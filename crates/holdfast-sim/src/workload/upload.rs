@@ -1,5 +1,5 @@
-//! A multipart upload: parts in any order, some sent twice, then completed or aborted, and read
-//! afterwards.
+//! A multipart upload: parts in any order, some sent twice, then completed, aborted or left open, and read
+//! afterwards. Clients also send completions that come too late: after an abort, or after the object was replaced.
 
 use holdfast_core::types::content::Manifest;
 use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId};
@@ -7,18 +7,42 @@ use holdfast_core::wire::request::{Answer, Request, Upload as UploadRequest, Upl
 
 use super::TaskContext;
 use super::buckets::TestBucket;
-use super::chunked::{Chunks, PART_COMMIT_MS};
+use super::chunked::Chunks;
 use super::operation::{OperationResult, PlannedRequest};
+use crate::checkers::uploads::is_replaced_for_good;
+use crate::coverage::Situation;
 use crate::rng::Rng;
-use crate::truth::{PartTruth, WrittenObject};
+use crate::truth::{EPOCH_MS, PartTruth, WriteIx, WrittenObject};
+
+/// Time for a part to join its upload, counted from the part's beginning (rule D10).
+const PART_COMMIT_MS: u64 = 24 * 3_600 * 1_000;
+
+/// That time in an upload that is never completed, so that sweeps ask about its parts within the run.
+const SHORT_PART_COMMIT_MS: u64 = 60_000;
+
+/// All attempts to store a part end within this time. As a front end does, a client stores no part after its deadline.
+const ATTEMPTS_MS_MAX: u64 = 40_000;
+
+/// A client repeats one of so many newest completions, because the rows of older ones may be collected.
+const RECENT_COUNT: usize = 4;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    Complete,
+    Abort,
+    LeaveOpen,
+}
 
 enum Stage {
+    Begin,
     Create,
     Created,
     Chunks(Chunks),
     Part(Chunks),
     Reread,
-    Closing,
+    Completing(WriteIx, Box<Request>),
+    Aborting,
+    Deleting,
     Closed,
 }
 
@@ -29,7 +53,7 @@ pub(super) struct Upload {
     stage: Stage,
     parts_left: u64,
     parts: Vec<Chunks>,
-    aborts: bool,
+    ending: Ending,
 }
 
 impl Upload {
@@ -39,10 +63,10 @@ impl Upload {
             target,
             key,
             id: UploadId(rng.next_u128()),
-            stage: Stage::Create,
+            stage: Stage::Begin,
             parts_left: rng.between(1, 4),
             parts: Vec::new(),
-            aborts: rng.per_mille(300),
+            ending: [Ending::Complete, Ending::Abort, Ending::LeaveOpen][rng.weighted(&[65, 23, 12])],
         }
     }
 
@@ -66,6 +90,10 @@ impl Upload {
         let failed = matches!(outcome, Some(OperationResult::GaveUp));
         let stage = std::mem::replace(&mut self.stage, Stage::Closed);
         match stage {
+            Stage::Begin => {
+                self.stage = Stage::Create;
+                repeated_completion(cx).or_else(|| self.next(cx, None))
+            }
             Stage::Create => {
                 let key = cx.key(&self.target, &self.key);
                 cx.monitor.truth.uploads.begin(self.id, key);
@@ -95,12 +123,30 @@ impl Upload {
                 self.next_part(cx)
             }
             Stage::Reread => self.close(cx),
-            Stage::Closing if cx.rng.per_mille(400) => {
-                let id = self.id;
-                Some(self.ask(cx, UploadStep::Read { id }))
+            Stage::Completing(write, completion) if !failed => {
+                cx.memory.completions.push((write, *completion));
+                if cx.rng.per_mille(700) {
+                    return self.read_closed(cx);
+                }
+                self.stage = Stage::Deleting;
+                let key = cx.key(&self.target, &self.key);
+                Some(cx.put(&self.target, key, WrittenObject::deletion(), None, None))
             }
-            Stage::Closing | Stage::Closed => None,
+            Stage::Deleting => repeated_completion(cx),
+            Stage::Aborting if !failed && !self.parts.is_empty() && cx.rng.per_mille(400) => {
+                let (write, ask) = self.completion(cx);
+                cx.monitor.truth.refuse(write);
+                cx.monitor.coverage.note(Situation::LateCompletions);
+                Some(ask)
+            }
+            Stage::Completing(..) | Stage::Aborting => self.read_closed(cx),
+            Stage::Closed => None,
         }
+    }
+
+    fn read_closed(&self, cx: &mut TaskContext<'_>) -> Option<PlannedRequest> {
+        let id = self.id;
+        cx.rng.per_mille(400).then(|| self.ask(cx, UploadStep::Read { id }))
     }
 
     fn next_part(&mut self, cx: &mut TaskContext<'_>) -> Option<PlannedRequest> {
@@ -114,11 +160,16 @@ impl Upload {
         }
         self.parts_left -= 1;
         let number = cx.rng.between(1, 4) as u16;
-        let chunks = Chunks::new(cx.rng, cx.world.now_us, number, PART_COMMIT_MS);
+        let is_swept = self.ending != Ending::Complete && cx.world.plain_commit_ms() < PART_COMMIT_MS;
+        let commit_ms = if is_swept { SHORT_PART_COMMIT_MS } else { PART_COMMIT_MS };
+        let chunks = Chunks::new(cx.rng, cx.world.now_us, number, commit_ms);
         self.go_on_with(cx, chunks)
     }
 
     fn go_on_with(&mut self, cx: &mut TaskContext<'_>, mut chunks: Chunks) -> Option<PlannedRequest> {
+        if chunks.commit_deadline_ms < EPOCH_MS + cx.world.now_us / 1_000 + ATTEMPTS_MS_MAX {
+            return self.next_part(cx);
+        }
         if let Some(ask) = chunks.next(cx, &self.target, &self.key) {
             self.stage = Stage::Chunks(chunks);
             return Some(ask);
@@ -150,15 +201,26 @@ impl Upload {
     }
 
     fn close(&mut self, cx: &mut TaskContext<'_>) -> Option<PlannedRequest> {
-        self.stage = Stage::Closing;
+        if self.ending == Ending::LeaveOpen {
+            return None;
+        }
         let now_us = cx.world.now_us;
         let id = self.id;
         if let Some(upload) = cx.monitor.truth.uploads.get_mut(id) {
             upload.closing_us = Some(now_us);
         }
-        if self.aborts || self.parts.is_empty() {
+        if self.ending == Ending::Abort || self.parts.is_empty() {
+            self.stage = Stage::Aborting;
             return Some(self.ask(cx, UploadStep::Abort { id }));
         }
+        let (write, mut ask) = self.completion(cx);
+        ask.write = Some((write, self.target.settings.w));
+        self.stage = Stage::Completing(write, Box::new(ask.what.clone()));
+        Some(ask)
+    }
+
+    fn completion(&mut self, cx: &mut TaskContext<'_>) -> (WriteIx, PlannedRequest) {
+        let (id, now_us) = (self.id, cx.world.now_us);
         self.parts.sort_by_key(|part| part.part.number);
         let parts: Vec<_> = self.parts.iter().map(|chunks| chunks.part.clone()).collect();
         let manifest = Manifest { parts };
@@ -182,7 +244,21 @@ impl Upload {
         // The write has the id of the upload, so that completing it twice is one write.
         ask.request = RequestId(id.0);
         let write = cx.monitor.truth.begin_write(now_us, ask.request, key, expected, None);
-        ask.write = Some((write, self.target.settings.w));
-        Some(ask)
+        (write, ask)
     }
+}
+
+/// A completion whose object has been deleted or overwritten. It must change nothing, so it is no attempt at the write.
+fn repeated_completion(cx: &mut TaskContext<'_>) -> Option<PlannedRequest> {
+    let newest = cx.memory.completions.iter().rev();
+    let replaced = newest.filter(|(write, _)| is_replaced_for_good(&cx.monitor.truth, *write));
+    let (write, what) = replaced
+        .take(1 + cx.rng.below(RECENT_COUNT as u64) as usize)
+        .last()?
+        .clone();
+    cx.monitor.coverage.note(Situation::LateCompletions);
+    Some(PlannedRequest {
+        request: cx.monitor.truth.write(write).request,
+        ..PlannedRequest::read(cx, what)
+    })
 }

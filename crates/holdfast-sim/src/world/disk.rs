@@ -14,6 +14,7 @@ use holdfast_core::wire::format::hint::{decode_owed, row_in_hint};
 use holdfast_core::wire::format::rows::{decode_manifest, decode_part};
 use holdfast_store::MemoryStore;
 
+use crate::checkers::judged::{RoundKey, VersionRows, version_rows};
 use crate::checkers::loaded::ReadWatch;
 use crate::checkers::votes::VoteChange;
 use crate::observation::RowChange;
@@ -32,6 +33,8 @@ pub struct RecordingDisk {
     changes: Vec<RowChange>,
     /// The acceptor states that the present step has written.
     pub(super) new_votes: Vec<VoteChange>,
+    /// The promises that the present step has written, each with the versions that its key had at that moment.
+    pub(super) new_promises: Vec<(RoundKey, VersionRows)>,
     /// The acceptor states that earlier steps have written, until they are synced.
     pub(super) unsynced_votes: Vec<VoteChange>,
     new_pieces: Vec<(ChunkId, PieceBody)>,
@@ -197,8 +200,11 @@ impl Storage for RecordingDisk {
             }
             if let (Space::Registers, Some(after)) = (space, value) {
                 let before = self.store.get(*space, key).ok().flatten();
-                self.new_votes
-                    .extend(VoteChange::new(seq, key, before.as_deref(), after));
+                let vote = VoteChange::new(seq, key, before.as_deref(), after);
+                if let Some(round) = vote.as_ref().and_then(VoteChange::promise) {
+                    self.new_promises.push((round, version_rows(&self.store, key)));
+                }
+                self.new_votes.extend(vote);
             }
             if *space == Space::ChunkHints {
                 self.hinted.insert(key.clone());

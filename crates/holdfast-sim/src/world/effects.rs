@@ -286,6 +286,7 @@ impl World {
         monitor.report(self.now_us, Promise::OneDotOneValue, found);
         note_sent(monitor, from, &envelope);
         self.check_rules_of_message(monitor, from, to, &envelope);
+        self.check_evidence(monitor, from, to, &envelope.message);
         if matches!(&envelope.message, Message::Write(write) if !write.stands_for.is_empty()) {
             self.contacts[from][to].hinted_us = self.now_us;
         }
@@ -392,6 +393,7 @@ impl World {
             return self.gateway_receives(monitor, from, envelope);
         }
         self.note_for_rules(from, to, &envelope.message);
+        self.note_evidence(from, to, &envelope.message);
         self.feed(monitor, to, Input::Peer(self.id_of(from), envelope));
     }
 

@@ -15,6 +15,7 @@ mod dead_disks;
 mod disk;
 mod effects;
 mod event;
+mod evidence;
 mod failing_disk;
 mod faults;
 mod gateway;

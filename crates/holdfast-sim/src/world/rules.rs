@@ -16,6 +16,8 @@ use crate::checkers::Promise;
 use crate::checkers::choices::Choices;
 use crate::checkers::fills::Fills;
 use crate::checkers::gates::Gates;
+use crate::checkers::judged::Promises;
+use crate::checkers::names::Questions;
 use crate::checkers::votes::SyncedVotes;
 use crate::checkers::witnesses::Sighting;
 use crate::coverage::Situation;
@@ -29,6 +31,8 @@ const GATE_DRIFT_PERCENT: u64 = 5;
 /// What the world remembers in order to judge single rules.
 pub(super) struct RuleEvidence {
     votes: SyncedVotes,
+    pub(super) promises: Promises,
+    pub(super) questions: Questions,
     gates: Gates,
     /// By member and peer.
     pub(super) sightings: Vec<Vec<Sighting>>,
@@ -41,6 +45,8 @@ impl RuleEvidence {
     pub(super) fn new(members: usize) -> Self {
         Self {
             votes: SyncedVotes::default(),
+            promises: Promises::default(),
+            questions: Questions::default(),
             gates: Gates::default(),
             sightings: vec![vec![Sighting::default(); members]; members],
             fills: vec![Fills::default(); members],
@@ -73,6 +79,9 @@ impl World {
         for vote in std::mem::take(&mut of.disk.new_votes) {
             monitor.report(self.now_us, Promise::VotesKept, vote.check(member));
             of.disk.unsynced_votes.push(vote);
+        }
+        for (round, rows) in of.disk.new_promises.drain(..).filter(|_| monitor.versions.is_some()) {
+            self.rules.promises.note_promise(member, round, rows);
         }
         if let Process::Up(node) = &of.process {
             for (sighting, peer) in self.rules.sightings[member].iter_mut().zip(&self.ids) {
