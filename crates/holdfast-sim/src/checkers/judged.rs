@@ -1,11 +1,11 @@
 //! *A round decides only by versions that a majority will have when it answers* (rules C3, V7).
 //!
 //! A version that only one home has may be missed by the next get, which then contradicts the round's answer. So the
-//! proposal must hold each record that the decision depends on, unless all homes that promised had it. The checker takes
-//! those records from the disks at the moment of each promise.
+//! proposal must hold each record that the decision depends on, unless all homes that promised had it. The checker
+//! takes those records from the disks at the moment of each promise.
 //!
-//! **Weak**: a round is skipped if the world cannot tell which promises it has counted, and a condition is skipped if its
-//! round decides several writes.
+//! **Weak**: a round is skipped if the world cannot tell which promises it has counted, and a condition is skipped if
+//! its round decides several writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,7 +134,7 @@ impl Promises {
             .find(|record| is_stale(record) && !is_carried(record))?
             .version();
         Some(format!(
-            "the round {:?} of {:?} decides by version {version}, but neither its proposal nor all of its majority have that",
+            "the round {:?} of {:?} decides by version {version}, but does not carry it to the homes that lack it",
             round.ballot, round.place.key
         ))
     }

@@ -1,7 +1,7 @@
 //! *A member tells a collector of every part that its disk names* (rule D10).
 //!
-//! An omission destroys data only if all homes make it, so this checker compares each answer with the disk. The answer is
-//! computed between the arrival of the question and a later sync, so only rows that were there at both ends count.
+//! An omission destroys data only if all homes make it, so this checker compares each answer with the disk. The answer
+//! is computed between the arrival of the question and a later sync, so only rows that were there at both ends count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +44,8 @@ impl Questions {
     }
 }
 
-/// Where siblings, uploads and unfinished proposals name these parts. An upload that the disk lacks may be open elsewhere.
+/// Where siblings, uploads and unfinished proposals name these parts. An upload that the disk lacks may be open
+/// elsewhere.
 fn names(disk: &MemoryStore, parts: &BTreeSet<PartId>) -> BTreeSet<Name> {
     let of_manifest = |row: &[u8]| decode_manifest(row).map_or(Vec::new(), |Manifest { parts }| parts);
     let is_closed = |key: &[u8]| {

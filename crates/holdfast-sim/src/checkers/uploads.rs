@@ -23,7 +23,8 @@ pub fn is_replaced_for_good(truth: &Truth, write: WriteIx) -> bool {
     write.replaced_us.is_some() && !write.abandoned
 }
 
-/// Checks a write that gets a new dot. A replaced object's chunks may be gone, so no completion may write it again (rule D10).
+/// Checks a write that gets a new dot. A replaced object's chunks may be gone, so no completion may write it again
+/// (rule D10).
 #[must_use]
 pub fn check_issue(truth: &Truth, write: WriteIx) -> Option<String> {
     let id = UploadId(truth.write(write).request.0);

@@ -91,8 +91,8 @@ pub(super) fn probe(rng: &mut Rng, bucket: &KnownBucket) -> Call {
     Draft::new(bucket, bucket.settings(), bucket.draw_key(rng), 0).small(rng)
 }
 
-/// Now and then a round follows a write at once, whatever its outcome was, while some homes may still lack it. That is a
-/// deletion or the same completion, under a condition that never holds.
+/// Now and then a round follows a write at once, whatever its outcome was, while some homes may still lack it. That is
+/// a deletion or the same completion, under a condition that never holds.
 pub(super) fn follow_up(rng: &mut Rng, call: &Call) -> Option<Call> {
     let never = || Some(Box::new(WriteCondition::matching("no object".to_owned())));
     match (&call.task, &call.what) {
