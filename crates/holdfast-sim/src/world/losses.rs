@@ -149,11 +149,14 @@ impl World {
             monitor.coverage.add(situation, is_met.into());
         }
         let is_known_to_run = |disk| (present.iter()).all(|other| self.has_long_reached(*other, disk, self.now_us));
+        // Survivors that restart forget all generations, and would believe the delayed goodbye of an earlier run. The real
+        // runtime rejects that datagram as a replay, but the simulated network delivers it (rule F5).
+        let may_hear_goodbye = restarts && self.plan.has(FaultKind::LateDelivery) || !disks.iter().all(is_known_to_run);
         self.loss = Some(Loss {
             disks,
             leaves_half,
             is_zone: takes_zone,
-            were_running: !self.plan.has(FaultKind::CleanRestart) || disks.iter().all(is_known_to_run),
+            were_running: !self.plan.has(FaultKind::CleanRestart) || !may_hear_goodbye,
             is_service_owed: false,
         });
         self.destroy(monitor, disks, restarts);
