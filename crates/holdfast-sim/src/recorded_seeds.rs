@@ -14,7 +14,7 @@ use crate::factors::FaultKind::{
 };
 use crate::factors::Feature::{
     self, BudgetSpent, Collection, Copies, DeadMember, DeletedBuckets, Erasure, FiveCopies, Hosts, LongAbsence,
-    Members, Plain, Rollback, Rounds, Versions,
+    Members, Plain, Rollback, Rounds, Uploads, Versions,
 };
 use crate::factors::{Factor, Forced};
 
@@ -41,6 +41,9 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::RefillEndsEarly, &[Collection], &[DiskLost], 0),
     (Planted::PartsNotFilled, &[Members], &[Loss], 0),
     (Planted::LastVoteContinued, &[Members], &[Loss], 1),
+    (Planted::OwnHintUnread, &[Plain], &[Partition], 0),
+    (Planted::JudgedVersionNotProposed, &[Versions], &[Loss], 0),
+    (Planted::OpenUploadsUnreported, &[Plain, Uploads, Collection], &[Loss], 0),
     (Planted::FilledFromOneHome, &[Members], &[Loss], 2),
     (Planted::ReturnedHomesSuffice, &[Plain], &[ShiftingOutage], 36),
     (Planted::MissedWriteNotHinted, &[Rounds], &[ShiftingOutage], 40),

@@ -39,6 +39,12 @@ pub enum Planted {
     PartsNotFilled,
     /// Bug against L2: A proposer of a layout continues the proposal of the last vote instead of the highest one.
     LastVoteContinued,
+    /// Bug against Q3: A coordinator that is no home of the key does not read its own hint.
+    OwnHintUnread,
+    /// Bug against C3: A round judges a condition by a version that some homes lack, and does not propose that version.
+    JudgedVersionNotProposed,
+    /// Bug against D10: A member does not tell a collector of the parts of open uploads.
+    OpenUploadsUnreported,
     /// Bug against L5: A new home is filled from one old home instead of from half of them.
     FilledFromOneHome,
     /// Bug against V9: A noncurrent version expires without a confirmed read of its successor.

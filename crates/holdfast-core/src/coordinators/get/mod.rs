@@ -166,7 +166,7 @@ impl GetOp {
         self.defers_homes = false;
         let me = step.me();
         if self.tally.get(me).is_none() {
-            if step.hints().index().are_of(self.place.partition) {
+            if step.hints().index().are_of(self.place.partition) && !step.is_planted(Planted::OwnHintUnread) {
                 self.load_own(step, OwnRead::Hint);
             }
         } else if self.skips_own || self.abstains(step) {

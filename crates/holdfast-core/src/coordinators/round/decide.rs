@@ -260,7 +260,7 @@ impl Draft {
                 bypasses_governance,
                 ..
             } if !version.is_null() => return self.versions.remove(step, write, *bypasses_governance, dot),
-            _ => self.versions.check(write, &copy.record)?,
+            _ => self.versions.check(step, write, &copy.record)?,
         }
         if !write.version.is_null() {
             return Ok(self.versions.put(step, write, dot));

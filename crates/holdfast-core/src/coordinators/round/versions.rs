@@ -211,14 +211,16 @@ impl DraftVersions {
     }
 
     /// Tests the condition of a put, a deletion or an expiry.
-    pub(super) fn check(&mut self, write: &RoundWrite, null: &Record) -> Result<(), Unmet> {
+    pub(super) fn check(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite, null: &Record) -> Result<(), Unmet> {
         if !write.depends_on_current() {
             return write.check(null);
         }
         let current = self.current_rank(null);
         let version = current.map_or(VersionId::NULL, |rank| rank.version);
         for judged in self.asked.skipped.clone().into_iter().chain([version]) {
-            self.propose_if_stale(judged);
+            if !step.is_planted(Planted::JudgedVersionNotProposed) {
+                self.propose_if_stale(judged);
+            }
         }
         let mut found = self.answers.copy(version).cloned().unwrap_or_default();
         if matches!(write.put.value, PutValue::ExpiryMarker { above, .. } if Some(above) != current) {

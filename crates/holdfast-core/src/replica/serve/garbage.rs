@@ -215,7 +215,9 @@ fn committed_parts(step: &ReplicaStep<'_>, parts: &[(Place, PartId)]) -> Vec<Par
 
 fn parts_named(step: &ReplicaStep<'_>, place: &Place) -> Result<BTreeSet<PartId>, ReadError> {
     let mut names = BTreeSet::from_iter(parts_of_siblings(step, place)?);
-    names.extend(parts_of_open_uploads(step, place)?);
+    if !step.is_planted(Planted::OpenUploadsUnreported) {
+        names.extend(parts_of_open_uploads(step, place)?);
+    }
     names.extend(parts_of_proposal(step, place)?);
     Ok(names)
 }
