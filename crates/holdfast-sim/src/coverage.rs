@@ -50,6 +50,12 @@ listed_enum! {
         ComparisonEqual,
         /// A listing's reply was cut short.
         ListReplyCut,
+        /// The world lowered the limit of rows in a request of a listing.
+        ListLimitsLowered,
+        /// A client put a key into a long run of deleted keys (rule X3).
+        PutsAmongDeletedKeys,
+        /// A member wrote over a record that it could not read (rule D2).
+        UnreadableRecordsReplaced,
         /// A client requested the next page of a listing.
         PageContinued,
         /// A page contained a common prefix.

@@ -25,6 +25,7 @@ pub mod loaded;
 pub mod membership;
 pub mod names;
 pub mod pieces;
+pub mod repairs;
 pub mod replaced;
 pub mod retries;
 #[cfg(test)]
@@ -73,6 +74,8 @@ pub enum Promise {
     HintsRead,
     /// A listing shows what gets would find (rule Q4).
     ListingsMatch,
+    /// A member's reply to a listing has every live key of the range that it has scanned (rules Q4, X3).
+    ScansComplete,
     /// Chunks are removed only if no disk names them (rules D10, G1).
     LiveChunksKept,
     /// Chunks that nothing names and nobody can commit any more are removed (rule D10).
@@ -83,6 +86,8 @@ pub enum Promise {
     UploadsKept,
     /// Bit rot on one disk is found, and repaired from the others.
     RotRepaired,
+    /// A member replaces an unreadable record only after it has read all other homes (rule D2).
+    AllHomesRead,
     /// After all faults have ended, all homes hold the same.
     Converged,
     /// After all faults have ended, every request is answered, and then the cluster becomes silent.
@@ -138,7 +143,7 @@ pub enum Promise {
     ChunksSurvive,
     /// Every piece that a node stores encodes the written bytes (rule E4).
     PiecesRight,
-    /// No read takes a chunk for lost that has survived (rule E7).
+    /// No read takes a chunk for lost that has survived (rules D11, E7).
     SurvivorsFound,
     /// A chunk is written while W nodes can be reached, whatever its code (rule E3).
     ChunksWritable,

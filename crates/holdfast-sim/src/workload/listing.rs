@@ -52,6 +52,20 @@ impl Listing {
         listing
     }
 
+    /// Lists the first keys of a folder. Only so short a page skips a run of a few dozen deleted keys (rule X3).
+    pub(super) fn of_first_keys(rng: &mut Rng, target: TestBucket, folder: &str) -> Self {
+        let mut listing = Self::of_folder(rng, target, folder);
+        listing.list.count_max = rng.between(1, 2) as u32;
+        listing
+    }
+
+    pub(super) fn of_all_uploads(rng: &mut Rng, target: TestBucket) -> Self {
+        let mut listing = Self::new(rng, target);
+        listing.list.prefix.clear();
+        listing.of_uploads = true;
+        listing
+    }
+
     /// Lists everything.
     pub(super) fn in_full(rng: &mut Rng, target: TestBucket) -> Self {
         let mut listing = Self::new(rng, target);

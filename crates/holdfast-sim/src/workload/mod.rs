@@ -9,6 +9,7 @@ mod buckets;
 mod check_answer;
 mod chunk_reads;
 mod chunked;
+mod deleted_runs;
 mod listing;
 mod operation;
 mod registry;
@@ -66,6 +67,7 @@ enum Task {
     Upload(Box<upload::Upload>),
     Listing(Box<listing::Listing>),
     Renames(renames::Renames),
+    DeletedRun(deleted_runs::DeletedRun),
     Count(Option<TestBucket>),
     Registry(registry::RegistryChange),
 }
@@ -82,6 +84,7 @@ impl Task {
             Self::Upload(task) => task.next(cx, outcome),
             Self::Listing(task) => task.next(cx, outcome),
             Self::Renames(task) => task.next(cx),
+            Self::DeletedRun(task) => task.next(cx),
             Self::Count(target) => target
                 .take()
                 .map(|target| PlannedRequest::read(cx, Request::Count(target.settings))),
@@ -119,7 +122,8 @@ pub struct Workload {
     phase: Phase,
     think_us_max: u64,
     /// How often clients choose each kind of task.
-    task_weights: [u64; 9],
+    task_weights: [u64; 11],
+    members: usize,
     probes: Vec<Task>,
     counts: BTreeMap<BucketId, ObjectCount>,
 }
@@ -142,9 +146,10 @@ impl Workload {
             phase: Phase::Preparing,
             think_us_max: plan.think_us_max,
             task_weights: match plan.erasure {
-                None => [60, 9, 7 * uploads, 14, 3, 4, 4, 0, 5],
-                Some(_) => [30, 15, 3 * uploads, 5, 1, 2, 2, 42, 2],
+                None => [60, 9, 7 * uploads, 14, 3, 4, 4, 0, 5, 4 * uploads, 1],
+                Some(_) => [30, 15, 3 * uploads, 5, 1, 2, 2, 42, 2, uploads, 0],
             },
+            members: plan.members,
             probes: Vec::new(),
             counts: BTreeMap::new(),
         }
@@ -234,7 +239,13 @@ impl Workload {
             5 => Task::Session(session::Session::new(rng, self.buckets.system.clone())),
             6 => Task::Registry(registry::RegistryChange::of_access_key()),
             7 => Task::ChunkReads(rng.between(1, 6)),
-            _ => Task::Renames(renames::Renames::new(rng, target)),
+            8 => Task::Renames(renames::Renames::new(rng, target)),
+            9 => Task::Listing(Box::new(listing::Listing::of_all_uploads(rng, target))),
+            once => {
+                // This task makes up to 200 requests, so a run has it only once.
+                self.task_weights[once] = 0;
+                Task::DeletedRun(deleted_runs::DeletedRun::new(rng, target, self.members))
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::node::Input;
 use holdfast_core::types::ids::{ChunkId, NodeId, Partition};
-use holdfast_core::types::storage::ChunkToken;
+use holdfast_core::types::storage::{ChunkToken, ReadError};
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_store::MemoryStore;
@@ -156,7 +156,14 @@ impl World {
         } else {
             ChunkFault::None
         };
+        let is_unreadable = self.now_us < self.pieces_unreadable_until_us && !self.healed;
         match of.disk.store.complete_chunk_op(token, fault) {
+            Some(StoreEvent::ChunkRead(token, Ok(Some(_)))) if is_unreadable => {
+                self.feed(monitor, member, Input::ChunkRead(token, Err(ReadError::Io)));
+            }
+            Some(StoreEvent::PieceRead(token, Ok(Some(_)))) if is_unreadable => {
+                self.feed(monitor, member, Input::PieceRead(token, Err(ReadError::Io)));
+            }
             Some(StoreEvent::ChunkWritten(token, result)) => {
                 self.feed(monitor, member, Input::ChunkWritten(token, result));
                 self.check_chunk_sums(monitor, member);

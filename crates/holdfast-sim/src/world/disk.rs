@@ -28,6 +28,8 @@ pub struct RecordingDisk {
     pub stamp: Option<LayoutStamp>,
     /// The keys of all rows that have rotted on it.
     pub(super) rotted: Vec<Vec<u8>>,
+    /// The keys of the unreadable records that the present step has written over.
+    pub(super) replaced_rows: Vec<Vec<u8>>,
     /// The parts of the siblings that its node has replaced as a home. It owes a note of garbage for each (rule D10).
     pub(super) replaced_parts: BTreeSet<PartId>,
     changes: Vec<RowChange>,
@@ -195,6 +197,9 @@ impl Storage for RecordingDisk {
         let seq = WriteSeq(self.store.last_write().0 + 1);
         for (space, key, value) in &batch.changes {
             self.reads.written(*space, key);
+            if *space == Space::Rows && value.is_some() && self.store.get(*space, key) == Err(ReadError::Corrupt) {
+                self.replaced_rows.push(key.clone());
+            }
             if *space == Space::Bodies && value.is_none() {
                 self.note_replaced_body(key, &batch);
             }

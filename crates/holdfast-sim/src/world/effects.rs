@@ -287,6 +287,7 @@ impl World {
         note_sent(monitor, from, &envelope);
         self.check_rules_of_message(monitor, from, to, &envelope);
         self.check_evidence(monitor, from, to, &envelope.message);
+        self.check_listing_reply(monitor, from, to, &envelope.message);
         if matches!(&envelope.message, Message::Write(write) if !write.stands_for.is_empty()) {
             self.contacts[from][to].hinted_us = self.now_us;
         }
@@ -300,6 +301,7 @@ impl World {
         let is_racing = monitor.chosen.is_some() && self.faults_from_us.is_some();
         if is_at_risk && is_racing && !self.healed && self.rng.per_mille(self.plan.round_loss)
             || self.is_missed(monitor, to, &envelope.message)
+            || self.disturbs_repair(from, &envelope.message)
             || self.disturb_change(monitor, [from, to], &envelope.message)
         {
             self.contacts[from][to].dropped_us = self.now_us;
@@ -359,7 +361,7 @@ impl World {
         from: usize,
         to: usize,
         to_incarnation: u32,
-        envelope: Envelope,
+        mut envelope: Envelope,
     ) {
         if let Some(at_us) = self
             .outage
@@ -392,6 +394,7 @@ impl World {
         if self.is_gateway(to) {
             return self.gateway_receives(monitor, from, envelope);
         }
+        self.receive_listing(monitor, from, to, &mut envelope.message);
         self.note_for_rules(from, to, &envelope.message);
         self.note_evidence(from, to, &envelope.message);
         self.feed(monitor, to, Input::Peer(self.id_of(from), envelope));

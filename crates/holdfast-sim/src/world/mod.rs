@@ -22,6 +22,7 @@ mod gateway;
 mod gossip;
 mod hosts;
 mod lifecycle;
+mod listings;
 mod loads;
 mod losses;
 mod lost_disk;
@@ -167,6 +168,8 @@ pub struct World {
     hanging: Vec<Event>,
     outage: outage::Outage,
     missed_writes: Vec<outage::MissedWrites>,
+    /// Until when no disk can read the pieces that it has.
+    pieces_unreadable_until_us: u64,
     absence: absence::Absence,
     gateway: Option<gateway::SimulatedGateway>,
     in_flight: BTreeMap<ClientToken, InFlight>,
@@ -238,6 +241,7 @@ impl World {
             hanging: Vec::new(),
             outage: outage::Outage::default(),
             missed_writes: Vec::new(),
+            pieces_unreadable_until_us: 0,
             absence: absence::Absence::default(),
             gateway: None,
             in_flight: BTreeMap::new(),

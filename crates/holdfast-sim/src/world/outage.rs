@@ -4,7 +4,7 @@
 //! thousands of other keys come first. So after an outage the world holds back comparisons, repairs and handoffs,
 //! and the members that have stayed may be so busy with them that they answer reads late.
 //!
-//! A client can also ask for the smallest outage: one home misses the writes of one key for a moment.
+//! A client can also ask for the smallest outage: one home misses the writes of one key or folder for a moment.
 
 use holdfast_core::types::bucket::Copies;
 use holdfast_core::types::place::Place;
@@ -21,6 +21,8 @@ const BACKLOG_US_MAX: u64 = 6_000_000;
 const BUSY_US: u64 = 400_000;
 /// How long a home misses the writes of a key.
 const MISSED_US: u64 = 300_000;
+/// How long a home misses the writes of a folder. The client renews that with each request.
+const FOLDER_MISSED_US: u64 = 3_000_000;
 
 #[derive(Default)]
 pub(super) struct Outage {
@@ -55,11 +57,24 @@ pub(super) struct MissedWrites {
     until_us: u64,
 }
 
+impl MissedWrites {
+    fn covers(&self, place: &Place) -> bool {
+        let is_folder = self.place.key.ends_with('/') && self.place.bucket == place.bucket;
+        self.place == *place || is_folder && place.key.starts_with(&self.place.key)
+    }
+}
+
 impl World {
     /// Lets one home miss the next writes of a place, unless faults have ended or the run has none. `turn` selects it.
+    /// A key that ends with a slash stands for all keys of that folder.
     pub(crate) fn miss_writes(&mut self, place: Place, copies: Copies, turn: usize) {
         let homes = self.layout.new_homes(place.partition, copies);
-        let until_us = self.now_us + MISSED_US;
+        let until_us = self.now_us
+            + if place.key.ends_with('/') {
+                FOLDER_MISSED_US
+            } else {
+                MISSED_US
+            };
         if let Some(member) = self.number_of(homes[turn % homes.len()])
             && self.faults_from_us.is_some()
             && !self.plan.is_calm()
@@ -74,10 +89,14 @@ impl World {
         }
     }
 
+    pub(super) fn are_faults_striking(&self) -> bool {
+        self.faults_from_us.is_some() && !self.healed && !self.plan.is_calm()
+    }
+
     /// Whether a message is lost because of [`Self::miss_writes`], or as a handoff in a seed that loses them.
     pub(super) fn is_missed(&self, monitor: &Monitor, to: usize, message: &Message) -> bool {
         let Message::Write(write) = message else { return false };
-        let is_meant = |missed: &MissedWrites| missed.member == to && missed.place == write.place;
+        let is_meant = |missed: &MissedWrites| missed.member == to && missed.covers(&write.place);
         let is_missed = (self.missed_writes.iter()).any(|missed| is_meant(missed) && self.now_us < missed.until_us);
         !self.healed && (is_missed || write.purpose == WritePurpose::Handoff && self.loses_handoffs(monitor))
     }

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_core::bodies::placement::chunk_partition;
 use holdfast_core::layout::{Layout, Member, MemberRole};
-use holdfast_core::types::erasure::{Piece, PieceBody};
+use holdfast_core::types::erasure::{Piece, PieceBody, PieceId};
 use holdfast_core::types::ids::{ChunkId, NodeId};
 use holdfast_core::types::storage::{ChunkToken, Space};
 use holdfast_core::wire::effect::ClientToken;
@@ -20,24 +21,69 @@ use crate::checkers::{Promise, pieces};
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
-use crate::plan::most_on_one_host;
+use crate::plan::{FaultKind, most_on_one_host};
 use crate::trace_text;
 use crate::truth::chunks::{ChunkTruth, HeldPiece};
 
 /// With this deadline a write has the time to try the homes of its fragments, those of its copies, and stand-ins.
 pub const PATIENT_DEADLINE_MS: u32 = 10_000;
 
+/// With `ChunkErrors`, so many reads of a thousand find that all disks fail, and they fail for this long.
+const UNREADABLE_PER_MILLE: u64 = 60;
+const UNREADABLE_US: u64 = 300_000;
+
 /// A client's request for a chunk.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ChunkRequest {
-    Write { id: ChunkId, deadline_ms: u32 },
-    Read { id: ChunkId, was_acked: bool },
+    Write {
+        id: ChunkId,
+        deadline_ms: u32,
+    },
+    Read {
+        id: ChunkId,
+        was_acked: bool,
+    },
+    /// A read in a run without codes, with the machines that had an intact copy when it arrived.
+    ReadCopy {
+        copy: PieceId,
+        holders: MachineSet,
+    },
 }
 
 impl World {
     pub(super) fn note_chunk_request(&mut self, monitor: &mut Monitor, token: ClientToken, request: &ClientRequest) {
-        let chunk = self.begin_chunk_request(monitor, request);
+        let mut chunk = self.begin_chunk_request(monitor, request);
+        if let Request::ReadChunk(read) = &request.what {
+            // A read tells an unavailable chunk from a lost one only when all holders fail at once (rule D11).
+            let may_fail =
+                self.plan.has(FaultKind::ChunkErrors) && self.are_faults_striking() && !monitor.has_real_jobs;
+            if may_fail && self.rng.per_mille(UNREADABLE_PER_MILLE) {
+                self.pieces_unreadable_until_us = self.now_us + UNREADABLE_US;
+            }
+            let copy = PieceId {
+                partition: chunk_partition(&self.layout, read.id),
+                chunk: read.id,
+                piece: Piece::Copy,
+            };
+            let holders = self.holders_of_copy(copy);
+            chunk = chunk.or(Some(ChunkRequest::ReadCopy { copy, holders }));
+        }
         self.in_flight.entry(token).and_modify(|asked| asked.chunk = chunk);
+    }
+
+    fn holders_of_copy(&self, copy: PieceId) -> MachineSet {
+        let holds = |member: &usize| self.members[*member].disk.store.has_piece(copy);
+        (0..self.members.len()).filter(holds).collect()
+    }
+
+    /// Checks a member that calls a chunk lost. No member of its layout may have had a copy during the whole read.
+    fn check_copies_lost(&self, asked: &InFlight, copy: PieceId, holders: MachineSet) -> Option<String> {
+        let of = (self.members.get(asked.member)).filter(|of| of.adopted_us < asked.arrival_us)?;
+        let layout = of.layout.as_ref().unwrap_or(&self.layout);
+        let is_member = |holder: usize| layout.serving().any(|member| member.id == self.ids[holder]);
+        let holder = (self.holders_of_copy(copy).iter()).find(|holder| holders.has(*holder) && is_member(*holder))?;
+        let (member, chunk) = (asked.member, trace_text::chunk(copy.chunk));
+        Some(format!("n{member} says that {chunk} is lost, but n{holder} has a copy"))
     }
 
     fn begin_chunk_request(&self, monitor: &mut Monitor, request: &ClientRequest) -> Option<ChunkRequest> {
@@ -83,6 +129,10 @@ impl World {
                     let what = format!("n{} says that {} is lost", asked.member, trace_text::chunk(id));
                     monitor.violated(self.now_us, Promise::SurvivorsFound, what);
                 }
+            }
+            (Some(ChunkRequest::ReadCopy { copy, holders }), Answer::ReadFailed(ReadFault::Lost)) => {
+                let found = self.check_copies_lost(asked, copy, holders);
+                monitor.report(self.now_us, Promise::SurvivorsFound, found);
             }
             _ => {}
         }

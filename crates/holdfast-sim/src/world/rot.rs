@@ -4,22 +4,29 @@
 //! nothing else can be repaired. At the end all of it must be repaired.
 
 use bytes::Bytes;
+use holdfast_core::layout::MemberRole;
 use holdfast_core::types::erasure::{Piece, PieceId};
 use holdfast_core::types::place::{Place, after_prefix};
 use holdfast_core::types::record::Record;
 use holdfast_core::types::storage::{ReadError, Space, Storage, Visit};
 use holdfast_core::wire::format::hint::decode_hint;
 use holdfast_core::wire::format::record::decode_row;
+use holdfast_core::wire::message::Message;
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::MemoryPiece;
 
-use super::World;
+use super::{Process, World};
+use crate::checkers::Promise;
+use crate::checkers::layouts::n_of_any;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::trace_text;
 
 /// Rows and chunks that rot at a time.
 const AT_ONCE: u64 = 4;
+
+/// The reads that are lost when a member repairs an unreadable record, per mille.
+const REPAIR_READS_LOST_PER_MILLE: u64 = 300;
 
 /// The spaces that may rot, and where another member may have the same row: a hint on one node can
 /// be a home's row on another.
@@ -100,6 +107,41 @@ impl World {
                 monitor
                     .trace
                     .line(self.now_us, || format!("n{victim} can no longer read {thing:?}"));
+            }
+        }
+    }
+
+    /// Whether a read of a repair is lost. Such repairs are so rare that other faults seldom meet one.
+    pub(super) fn disturbs_repair(&mut self, from: usize, message: &Message) -> bool {
+        let (
+            Message::Read {
+                place, to_merge: true, ..
+            },
+            Some(of),
+        ) = (message, self.members.get(from))
+        else {
+            return false;
+        };
+        self.are_faults_striking()
+            && of.disk.store.get(Space::Rows, &place.row_key()) == Err(ReadError::Corrupt)
+            && self.rng.per_mille(REPAIR_READS_LOST_PER_MILLE)
+    }
+
+    /// Checks the unreadable records that a member has replaced in a step. It need not wait for a removed member.
+    pub(super) fn check_replaced_rows(&mut self, monitor: &mut Monitor, member: usize) {
+        for row in std::mem::take(&mut self.members[member].disk.replaced_rows) {
+            if let Process::Up(node) = &self.members[member].process
+                && let Some((place, _)) = Place::parse(&row)
+                && let Some(copies) = n_of_any(&node.registry(), place.bucket)
+            {
+                let homes = node.layout().homes(place.partition, copies);
+                let homes = homes.filter(|home| node.layout().role(*home) != Some(MemberRole::Gone));
+                let others = homes
+                    .filter_map(|home| self.number_of(home))
+                    .filter(|home| *home != member);
+                let found = self.rules.repairs.check_replaced(member, &row, &Vec::from_iter(others));
+                monitor.coverage.note(Situation::UnreadableRecordsReplaced);
+                monitor.report(self.now_us, Promise::AllHomesRead, found);
             }
         }
     }

@@ -11,6 +11,7 @@ use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::round_message::{RoundReply, RoundRequest};
 
 use super::chunks::GATE_LIVES;
+use super::listings::AskedWalks;
 use super::{Process, World};
 use crate::checkers::Promise;
 use crate::checkers::choices::Choices;
@@ -18,6 +19,7 @@ use crate::checkers::fills::Fills;
 use crate::checkers::gates::Gates;
 use crate::checkers::judged::Promises;
 use crate::checkers::names::Questions;
+use crate::checkers::repairs::RepairReads;
 use crate::checkers::votes::SyncedVotes;
 use crate::checkers::witnesses::Sighting;
 use crate::coverage::Situation;
@@ -34,6 +36,8 @@ pub(super) struct RuleEvidence {
     pub(super) promises: Promises,
     pub(super) questions: Questions,
     gates: Gates,
+    pub(super) repairs: RepairReads,
+    pub(super) walks: AskedWalks,
     /// By member and peer.
     pub(super) sightings: Vec<Vec<Sighting>>,
     /// By member.
@@ -48,6 +52,8 @@ impl RuleEvidence {
             promises: Promises::default(),
             questions: Questions::default(),
             gates: Gates::default(),
+            repairs: RepairReads::default(),
+            walks: AskedWalks::default(),
             sightings: vec![vec![Sighting::default(); members]; members],
             fills: vec![Fills::default(); members],
             choices: Choices::default(),
@@ -75,6 +81,7 @@ impl RuleEvidence {
 impl World {
     /// Checks the votes that a member has written in a step, and notes which peers it now takes for up.
     pub(super) fn check_rules_after_step(&mut self, monitor: &mut Monitor, member: usize) {
+        self.check_replaced_rows(monitor, member);
         let of = &mut self.members[member];
         for vote in std::mem::take(&mut of.disk.new_votes) {
             monitor.report(self.now_us, Promise::VotesKept, vote.check(member));
@@ -99,6 +106,7 @@ impl World {
 
     /// Notes a message that reaches a member.
     pub(super) fn note_for_rules(&mut self, from: usize, to: usize, message: &Message) {
+        self.rules.repairs.note_arrival(from, to, message);
         match message {
             Message::CompareReply { result: Ok(_), .. } => self.rules.sightings[to][from].note_comparison(),
             Message::RoundReply {
@@ -137,6 +145,7 @@ impl World {
         let Some(of) = self.members.get(from) else { return };
         let Process::Up(node) = &of.process else { return };
         let (now_us, layout, rules) = (self.now_us, node.layout(), &mut self.rules);
+        rules.repairs.note_sent(from, &sent.message);
         // A step may change the layout after it has sent a message, and a reply may wait for a sync.
         let is_current = (sent.header.era, sent.header.epoch) == (layout.stamp().era, layout.epoch());
         match &sent.message {
