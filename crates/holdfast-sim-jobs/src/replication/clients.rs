@@ -23,7 +23,7 @@ use super::history::{AttemptedPut, ReplicatedPair};
 use super::plan::{BUCKET, KEYS, ReplicationFocus, RequestKind};
 use crate::foreign_store::etag_of;
 use crate::objects::{bucket, changed_nothing, put, root};
-use crate::site::UNKNOWN_OUTCOME;
+use crate::site::{Site, UNKNOWN_OUTCOME};
 
 /// A body of this size exceeds the inline limit, and is stored as chunks.
 const CHUNKED_BYTES: usize = 40_000;
@@ -135,6 +135,29 @@ impl ReplicatedPair {
                 };
             }
         }
+    }
+
+    pub(super) async fn request_at_origin(&self, index: usize, kind: RequestKind, version: Option<VersionId>) {
+        let request = self.begin_request(&mut self.sim.rng(), index, kind, version);
+        self.request(index, request).await;
+    }
+
+    /// Sends a request to the promoted replica, and returns whether it has succeeded.
+    pub(super) async fn request_at(
+        &self,
+        replica: &Site,
+        index: usize,
+        kind: RequestKind,
+        version: Option<VersionId>,
+    ) -> bool {
+        let request = self.begin_request(&mut self.sim.rng(), index, kind, version);
+        let outcome = replica
+            .call(replica.random_node(), |backend| request.send(backend))
+            .await;
+        self.sim
+            .trace(format_args!("[{}] {kind:?} at the replica: {outcome:?}", KEYS[index]));
+        self.keys[index].lock().ended += 1;
+        matches!(outcome, Ok(Ok(_)))
     }
 
     /// Draws a request and the version that it addresses. Returns `None` if the key is idle or has no such version.

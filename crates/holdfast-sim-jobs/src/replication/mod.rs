@@ -2,10 +2,13 @@
 //!
 //! The queue, the job and the receiver are the product's code. Faults are injected into both ends and the link.
 //! Afterwards the operator waits for the queue to drain, orders a sync, and prunes. `oracle.rs` lists the checks.
+//! Some runs then continue with `failover.rs` or `long_pass.rs`.
 
 mod clients;
 mod contents;
+mod failover;
 mod history;
+mod long_pass;
 mod operator;
 mod oracle;
 mod plan;
@@ -42,6 +45,9 @@ pub const CASES: &[&str] = &[
     oracle::REMOVAL_REPORTED,
     oracle::EXPIRED_KEPT,
     oracle::SURPLUS_PRUNED,
+    failover::PROMOTED_DURING_EXPIRY,
+    failover::NULL_VERSION_LOCKED,
+    long_pass::GAP_REPORTED,
 ];
 
 pub const PLANTED: &[(Planted, u64)] = &[
@@ -52,9 +58,9 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::UnsentVersionExpires, 23),
     (Planted::ReadTimeIgnored, 1),
     (Planted::AbsentDeletionUnwritten, 1),
-    (Planted::EntryDroppedUnread, 19),
+    (Planted::EntryDroppedUnread, 6),
     (Planted::SurplusDeleted, 23),
-    (Planted::OtherJobIgnored, 150),
+    (Planted::OtherJobIgnored, 54),
     (Planted::UnknownOutcomeNotQueued, 10),
     (Planted::OldDeletionsDequeued, 14),
 ];
@@ -87,15 +93,16 @@ pub async fn run(sim: Simulation) {
     if let Some(left_us) = queued_by_us.checked_sub(pair.sim.now_us()) {
         pair.sim.sleep_ms(left_us.div_ceil(1_000)).await;
     }
-    pair.await_settled(0, &mut claims).await;
-    for prunes in [false, true] {
-        let order = pair.order_pass(prunes).await;
-        let Some(status) = pair.await_settled(order, &mut claims).await else {
-            return;
-        };
-        if pair.check_end(&status, prunes).await == 0 {
-            return;
-        }
+    pair.check_convergence(&mut claims).await;
+    let seed = pair.sim.options.seed;
+    if let TargetStore::Replica(replica) = &pair.target
+        && seed % 3 == 1
+        && !pair.plan.fails_writes()
+    {
+        pair.fail_over_and_back(replica).await;
+    }
+    if seed.is_multiple_of(16) {
+        pair.check_long_pass().await;
     }
 }
 
@@ -215,6 +222,20 @@ impl ReplicatedPair {
         };
         let late_requests = self.sim.sleep_ms(if plan.has_link_faults { DELAY_MS_MAX } else { 0 });
         tokio::join!(self.origin.heal(), heal_target, late_requests);
+    }
+
+    /// Waits for the queue, and compares both ends after a sync. If the target has a surplus, also after a prune.
+    async fn check_convergence(&self, claims: &mut PendingClaims) {
+        self.await_settled(0, claims).await;
+        for prunes in [false, true] {
+            let order = self.order_pass(prunes).await;
+            let Some(status) = self.await_settled(order, claims).await else {
+                return;
+            };
+            if self.check_end(&status, prunes).await == 0 {
+                return;
+            }
+        }
     }
 
     /// Waits until the queue is empty and the pass with this order number has completed. Order 0 needs no pass.

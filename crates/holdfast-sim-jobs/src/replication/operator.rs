@@ -82,6 +82,10 @@ impl ReplicatedPair {
         if versioning != self.plan.first_versioning {
             self.pause(self.sim.rng().spread(1_000, 25_000)).await;
         }
+        self.set_versioning(versioning).await;
+    }
+
+    pub(super) async fn set_versioning(&self, versioning: Versioning) {
         let retention = DefaultRetention {
             mode: RetentionMode::Governance,
             period: RetentionPeriod::Days(30),

@@ -43,7 +43,7 @@ impl RemoteTransport for ReplicaPort {
 
 async fn serve(sim: Simulation, backend: Arc<Backend>, request: Request<BodyPieces>) -> BackendResult<Response<Bytes>> {
     let (caller, (head, body)) = (root(), request.into_parts());
-    let mut replica = ReplicaAccess::open(&backend, &caller, BUCKET).await?;
+    let open = || ReplicaAccess::open(&backend, &caller, BUCKET);
     let frames = match head.method {
         Method::HEAD => Vec::new(),
         Method::GET => {
@@ -51,9 +51,10 @@ async fn serve(sim: Simulation, backend: Arc<Backend>, request: Request<BodyPiec
                 let mut pairs = head.uri.query().unwrap_or_default().split('&');
                 url::decode(pairs.find_map(|pair| pair.strip_prefix(name)).unwrap_or_default())
             });
-            replica.list(&prefix?, &after?).await?.into_frames().collect()
+            open().await?.list(&prefix?, &after?).await?.into_frames().collect()
         }
         _ => {
+            let mut replica = open().await?;
             let pieces: Vec<_> = body.collect().await;
             let offers = describe_frames(&pieces);
             let receipts = replica.write(FrameSource::new(stream::iter(pieces))).await;
@@ -63,8 +64,10 @@ async fn serve(sim: Simulation, backend: Arc<Backend>, request: Request<BodyPiec
     };
     let pieces: Vec<Bytes> = encode_frames(stream::iter(frames)).collect().await;
     let mut response = Response::new(Bytes::from(pieces.concat()));
-    headers::set(response.headers_mut(), REPLICA_PARAMETER, "open");
-    let id = origin_id(&backend, bucket(&backend, BUCKET).await?.settings.id);
+    let settings = bucket(&backend, BUCKET).await?.settings;
+    let role = if settings.has_source() { "open" } else { "promoted" };
+    headers::set(response.headers_mut(), REPLICA_PARAMETER, role);
+    let id = origin_id(&backend, settings.id);
     headers::set(response.headers_mut(), TARGET_HEADER, &id);
     Ok(response)
 }

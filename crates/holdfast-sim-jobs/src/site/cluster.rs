@@ -42,6 +42,8 @@ pub(super) struct Cluster {
     pub(super) is_healed: bool,
     /// Selects the writes that may fail with an unknown outcome.
     pub(super) failing_writes: Option<fn(&Put) -> bool>,
+    /// The key that the next whole listing of it omits.
+    pub(super) key_in_gap: Option<String>,
     pub(super) factors: FactorSet,
     pub(super) write_stalls: WriteStalls,
     pub(super) stalls_deletions: bool,
@@ -73,6 +75,7 @@ impl Cluster {
             clock_lead_ms: 0,
             is_healed: false,
             failing_writes: None,
+            key_in_gap: None,
             factors: plan.factors,
             stalls_deletions: false,
             write_stalls: WriteStalls::default(),

@@ -5,6 +5,7 @@
 
 mod cluster;
 mod driver;
+mod gaps;
 mod plan;
 mod requests;
 mod rows;
@@ -194,7 +195,7 @@ impl Site {
         }
     }
 
-    /// Delays deletions and expiries until the site heals, so that writes can race with the read that justified them.
+    /// Delays deletions and expiries until the next [`Self::heal`], so that writes can race with the reads before them.
     pub fn stall_deletions(&self) {
         self.cluster.lock().stalls_deletions = true;
     }
@@ -249,7 +250,7 @@ impl Site {
         self.sim.trace(format_args!("the faults of {} end", self.name));
         {
             let mut cluster = self.cluster.lock();
-            cluster.is_healed = true;
+            (cluster.is_healed, cluster.stalls_deletions) = (true, false);
             let (world, monitor) = cluster.world_now();
             world.heal(monitor);
         }

@@ -60,7 +60,7 @@ impl RequestHandler for CoreHandle {
     async fn handle(&self, request: RequestId, deadline_ms: u32, what: Request) -> Option<Answer> {
         let stall = {
             let cluster = &mut *self.cluster.lock();
-            if cluster.stalls_deletions && !cluster.is_healed {
+            if cluster.stalls_deletions {
                 stall_of_deletion(&what, &mut cluster.rng)
             } else {
                 cluster.write_stalls.draw(&what, &mut cluster.rng)
@@ -78,7 +78,9 @@ impl RequestHandler for CoreHandle {
             return Some(failure);
         }
         let answer = self.cluster.lock().submit(self.node, request);
-        answer.await.ok()
+        let mut answer = answer.await.ok()?;
+        self.cluster.lock().open_gap(&mut answer);
+        Some(answer)
     }
 
     fn registry(&self) -> Arc<Registry> {
