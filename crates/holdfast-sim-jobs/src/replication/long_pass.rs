@@ -1,7 +1,7 @@
 //! Replicates a bucket whose listing has two pages, the first of which has a gap (rules M11, M12).
 //!
-//! The objects are written while the bucket has no rules, so only a pass can send them. The status must either report the
-//! gap, or the target must have them all.
+//! The objects are written while the bucket has no rules, so only a pass can send them. The status must either report
+//! the gap, or the target must have them all.
 
 use std::collections::BTreeSet;
 
