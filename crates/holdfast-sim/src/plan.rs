@@ -455,11 +455,7 @@ impl SeedPlan {
             let members = (1..=self.members as u64).map(|number| self.member(number));
             Arc::new(Layout::of_disks(members.collect(), self.partition_bits))
         };
-        let plain = if self.counts_zones {
-            Arc::new(Layout::clone(&plain).counting_zones())
-        } else {
-            plain
-        };
+        let plain = self.with_zone_rule(plain);
         let Some(ErasurePlan {
             founding_code: Some(code),
             is_founded_with_five,

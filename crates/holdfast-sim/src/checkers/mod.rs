@@ -25,9 +25,11 @@ pub mod loaded;
 pub mod membership;
 pub mod names;
 pub mod pieces;
+pub mod registers;
 pub mod repairs;
 pub mod replaced;
 pub mod retries;
+pub mod stand_ins;
 #[cfg(test)]
 mod tests;
 pub mod uploads;
@@ -46,6 +48,8 @@ pub enum Promise {
     HostLossSurvived,
     /// A node that reaches enough hosts refuses no write for lack of them (rule K6).
     HostsSuffice,
+    /// A write does not return to a stand-in that has refused it for a full disk (rules H1, P2).
+    RefusalsHeeded,
     /// A hint is kept until its home has it on disk (rule H3).
     HintsKept,
     /// A blind write covers every write that was acknowledged before it began (rule D4).
@@ -161,6 +165,8 @@ pub enum Promise {
     VotesKept,
     /// A round proposes and commits only after a majority of the homes has synced its votes (rules C1, C3).
     MajorityVoted,
+    /// A home replaces a damaged register only after it has copied it from half of the homes (rule C6).
+    RegistersCopied,
     /// A round decides only by versions that a majority will have when it answers (rules C3, V7).
     JudgedVersionsSpread,
     /// A member tells a collector of every part that its siblings, uploads and proposals name (rule D10).

@@ -5,12 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use holdfast_core::layout::{Layout, LayoutStamp};
 use holdfast_core::types::bucket::Copies;
 use holdfast_core::types::ids::{NodeId, RequestId};
 use holdfast_core::types::paxos::{AcceptorState, Ballot};
 use holdfast_core::types::place::Place;
-use holdfast_core::types::storage::WriteSeq;
+use holdfast_core::types::storage::{ReadError, WriteSeq};
 use holdfast_core::wire::format::rows::decode;
 use holdfast_core::wire::message::OpId;
 use holdfast_core::wire::round_message::{Proposal, RoundId, RoundRequest};
@@ -23,17 +24,22 @@ pub struct VoteChange {
     /// `None` if the row was missing or damaged. Rule C6 covers that case.
     before: Option<AcceptorState>,
     after: AcceptorState,
+    /// Whether the row was there, but could not be read.
+    was_damaged: bool,
 }
 
 impl VoteChange {
     /// Returns `None` if the write only marks the row as damaged.
     #[must_use]
-    pub fn new(seq: WriteSeq, key: &[u8], before: Option<&[u8]>, after: &[u8]) -> Option<Self> {
+    pub fn new(seq: WriteSeq, key: &[u8], before: Result<Option<Bytes>, ReadError>, after: &[u8]) -> Option<Self> {
         let state = |row: &[u8]| decode::<AcceptorState>("row of a round", row).ok();
+        let was_there = before != Ok(None);
+        let before = before.ok().flatten().and_then(|row| state(&row));
         Some(Self {
             seq,
             key: key.to_vec(),
-            before: before.and_then(state),
+            was_damaged: was_there && before.is_none(),
+            before,
             after: state(after)?,
         })
     }
@@ -43,6 +49,13 @@ impl VoteChange {
     pub fn promise(&self) -> Option<(Vec<u8>, Ballot)> {
         let is_commit = (self.before.as_ref()).is_some_and(|before| before.committed != self.after.committed);
         (!is_commit && self.after.accepted < self.after.promised).then(|| (self.key.clone(), self.after.promised))
+    }
+
+    /// The key and its number of homes, if this write replaces a damaged register.
+    #[must_use]
+    pub fn repair(&self) -> Option<(Place, u8)> {
+        let (place, _) = self.was_damaged.then(|| Place::parse(&self.key))??;
+        Some((place, self.after.n))
     }
 
     /// Checks that none of the three ballots falls.
@@ -73,6 +86,10 @@ pub struct SyncedVotes {
     committed: BTreeMap<(Vec<u8>, Ballot), Vec<RequestId>>,
     /// The homes that have synced the receipt of each request.
     receipts: BTreeMap<RequestId, BTreeSet<NodeId>>,
+    /// The row key and the lowest ballot whose commit has stored the receipt of each request.
+    decided_in: BTreeMap<RequestId, (Vec<u8>, Ballot)>,
+    /// The highest commit that each home has synced, by row key.
+    last_commits: BTreeMap<Vec<u8>, BTreeMap<NodeId, Ballot>>,
     /// The round that each request for an acceptance belongs to, by coordinator and operation.
     accepting: BTreeMap<(usize, OpId), (Vec<u8>, Ballot)>,
 }
@@ -82,7 +99,19 @@ impl SyncedVotes {
         let requests = Vec::from_iter(after.receipts.iter().map(|receipt| receipt.request));
         for request in &requests {
             self.receipts.entry(*request).or_default().insert(home);
+            let (_, first) = self
+                .decided_in
+                .entry(*request)
+                .or_insert((key.clone(), after.committed));
+            *first = after.committed.min(*first);
         }
+        let last = self
+            .last_commits
+            .entry(key.clone())
+            .or_default()
+            .entry(home)
+            .or_default();
+        *last = after.committed.max(*last);
         self.committed.insert((key.clone(), after.committed), requests);
         let promised = self.rounds.entry((key.clone(), after.promised)).or_default();
         promised.promised.insert(home);
@@ -107,6 +136,14 @@ impl SyncedVotes {
             .get(round)
             .is_some_and(|votes| votes.accepted.contains(&home));
         (!is_synced).then(|| format!("{home} confirms the round {:?} before its vote is synced", round.1))
+    }
+
+    /// Checks that so many homes have synced the commit that decided a request, or a later one (rule C3).
+    #[must_use]
+    pub fn check_answer(&self, request: RequestId, needed: usize) -> Option<String> {
+        let (key, ballot) = self.decided_in.get(&request)?;
+        let synced = self.last_commits[key].values().filter(|last| *last >= ballot).count();
+        (synced < needed).then(|| format!("{request} asks for {needed} homes, but is answered with {synced} commits"))
     }
 
     /// Checks that a proposal drops the receipts of the last commit only if a majority has stored them (rule C8).

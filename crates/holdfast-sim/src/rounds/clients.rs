@@ -9,7 +9,7 @@ use holdfast_core::types::ids::{BucketId, RequestId};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::effect::ClientToken;
-use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, Request, StateChange, WriteFault};
+use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, Put, Request, StateChange, WriteFault};
 
 use crate::checkers::Promise;
 use crate::clients::Clients;
@@ -130,6 +130,12 @@ impl RacingClients {
         } else {
             self.keys.draw(&mut self.rng)
         };
+        if let (Request::Put(put), Purpose::Key(_)) = &mut next
+            && put.needs_round()
+            && self.rng.per_mille(60)
+        {
+            put.w = Some(put.settings.n);
+        }
         if self.rng.per_mille(self.chunk_share)
             && let Some(chunk) = move_into_chunk(&mut next.0)
         {
@@ -181,6 +187,11 @@ impl RacingClients {
             }
             _ => None,
         };
+        if let (Request::Put(Put { w: Some(w), .. }), Answer::Put(outcome), Purpose::Key(_)) =
+            (&call.what, &answer, &call.purpose)
+        {
+            world.check_commits(monitor, call.id, outcome.preference_list.len().min((*w).into()));
+        }
         let (purpose, begun_us) = (std::mem::replace(&mut call.purpose, Purpose::Outcome), call.begun_us?);
         if call.is_round() {
             let tick = if let Answer::Put(outcome) = &answer {
@@ -232,6 +243,10 @@ impl RacingClients {
     /// Returns the call if the client repeats it now.
     fn failed(&mut self, mut call: Call, may_have_changed: bool, now_us: u64, monitor: &mut Monitor) -> Option<Call> {
         call.may_have_changed |= may_have_changed;
+        if let (Request::Put(put), Purpose::Key(_) | Purpose::Outcome) = (&mut call.what, &call.purpose) {
+            // A retry is content with the bucket's W, because a home may stay away for long.
+            put.w = None;
+        }
         // Only a round leaves a receipt. A plain write that was replaced, and left siblings, stays unknown (rule D7).
         let may_stay_unknown = self.phase == Phase::Settling && call.is_plain_write() && call.may_have_changed;
         let must_succeed = match call.purpose {

@@ -304,13 +304,20 @@ impl KeyHistory {
         left
     }
 
-    /// The null version that has a legal hold or a compliance retention throughout this span.
+    /// The null version that has a legal hold or a retention throughout this span, which no removal may have bypassed.
     #[must_use]
     pub fn locked_null(&self, span: Span) -> Option<&VersionWrite> {
         self.versions().filter(|version| version.is_null()).find(|version| {
             self.locks(version).filter(|(by, _)| by.is_due(span)).any(|set| {
                 let left = self.left_of(version, set, span.ended_us);
-                left.legal_hold == Some(true) || left.retention.is_some_and(|own| own.mode == RetentionMode::Compliance)
+                let may_bypass = |write: &VersionWrite| {
+                    matches!(write.action, Action::Remove { bypasses_governance } if bypasses_governance)
+                        && write.is_null()
+                        && write.may_have_happened(span.ended_us)
+                        && !write.precedes(set.0)
+                };
+                let holds = |own: Retention| own.mode == RetentionMode::Compliance || !self.0.iter().any(may_bypass);
+                left.legal_hold == Some(true) || left.retention.is_some_and(holds)
             })
         })
     }

@@ -81,6 +81,11 @@ impl KnownBucket {
         !self.is_changing
     }
 
+    /// Whether this is the bucket for locks, and it has null versions, but no locks yet (rule V8).
+    pub(super) fn awaits_locking(&self) -> bool {
+        self.name() == "locked" && self.settings().versioning != Versioning::Locked && self.seen.len() > 1
+    }
+
     pub(super) fn key(&self, name: &str) -> ObjectKey {
         ObjectKey {
             bucket: self.settings().id,
@@ -134,7 +139,7 @@ impl Buckets {
         // Each with the feature that it belongs to, and the greatest weight of its requests.
         let mut kinds = vec![
             ("versioned", Enabled, Feature::Versions, 30),
-            ("locked", Locked, Feature::Locks, 30),
+            ("locked", *rng.pick(&[Locked, Off, Off]), Feature::Locks, 30),
             (
                 "changing",
                 *rng.pick(&[Off, Off, Enabled, Suspended]),
@@ -159,7 +164,7 @@ impl Buckets {
             KnownBucket {
                 number,
                 rows: vec![row],
-                is_changing: strict || name == "changing",
+                is_changing: strict || name == "changing" || name == "locked" && versioning == Off,
                 is_doomed,
                 weights: KEYS.map(|_| rng.spread(1, 30)),
                 seen: BTreeMap::new(),
@@ -207,7 +212,7 @@ impl Buckets {
             let deletion = Box::new(BucketDeletion::new(self.system, known.row().clone()).with_planted(self.planted));
             return Call::new(bucket, deletion.request(), Task::Delete(deletion, false));
         }
-        let changes = known.is_changing && rng.per_mille(500);
+        let changes = known.awaits_locking() || known.is_changing && rng.per_mille(500);
         self.look(
             bucket,
             if changes {
@@ -274,9 +279,10 @@ impl Buckets {
             AfterLook::Nothing => None,
             AfterLook::Commit(call) => Some(call.with_settings(self.all[bucket].settings())),
             AfterLook::ChangeVersioning => {
+                let is_urgent = self.all[bucket].awaits_locking();
                 row.settings.versioning = match row.settings.versioning {
                     Versioning::Locked => return None,
-                    Versioning::Enabled if self.has_locks && rng.per_mille(600) => Versioning::Locked,
+                    Versioning::Enabled if self.has_locks && (is_urgent || rng.per_mille(600)) => Versioning::Locked,
                     Versioning::Enabled => Versioning::Suspended,
                     Versioning::Off | Versioning::Suspended => Versioning::Enabled,
                 };

@@ -6,6 +6,7 @@
 
 mod buckets;
 mod call;
+mod closings;
 mod disks;
 mod reads;
 mod writes;
@@ -31,6 +32,7 @@ use crate::truth::versions::Fate;
 use crate::world::{ClientEvent, ClientIx, Disconnect, World};
 use buckets::Buckets;
 use call::{AfterLook, Call, Task};
+use closings::{Closings, rival_abort};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -53,6 +55,7 @@ pub(crate) struct VersionClients {
     /// Clients begin their calls at multiples of this time, so that the calls race.
     beat_us: u64,
     has_uploads: bool,
+    closings: Closings,
     buckets: Buckets,
     counts: BTreeMap<BucketId, ObjectCount>,
 }
@@ -65,6 +68,7 @@ impl VersionClients {
             calls: (0..numbers.end).map(|_| None).collect(),
             numbers,
             has_uploads: plan.uses(Feature::Uploads),
+            closings: Closings::default(),
             planned: buckets.creations(),
             phase: Phase::Preparing,
             beat_us: rng.spread(400_000, 1_500_000),
@@ -90,7 +94,8 @@ impl VersionClients {
         }
         let (rng, at) = (&mut self.rng, &self.buckets);
         let bucket = at.draw(rng);
-        Some(match rng.weighted(&[62, 24, 8, 6]) {
+        let changes = if at.all[bucket].awaits_locking() { 200 } else { 6 };
+        Some(match rng.weighted(&[62, 24, 8, changes]) {
             0 => writes::draw(rng, &at.all[bucket], world, self.has_uploads),
             1 if !at.all[bucket].is_doomed || rng.per_mille(400) => reads::draw_get(rng, &at.all[bucket]),
             2 => reads::draw_listing(rng, &at.all[bucket]),
@@ -136,12 +141,20 @@ impl VersionClients {
             6_000_000
         };
         call.token = Some(world.submit(member, request, None, patience_us));
+        if let Some(abort) = rival_abort(call).filter(|_| self.phase == Phase::Working && self.rng.per_mille(600))
+            && let Some(rival) = self.numbers.clone().find(|other| self.calls[*other].is_none())
+        {
+            self.calls[rival] = Some(abort);
+            world.wake(ClientIx(rival), self.rng.spread(10, 20_000));
+        }
     }
 
     /// Returns the client's next call, if the answer leads to one.
     fn answered(&mut self, call: Call, answer: Answer, world: &World, monitor: &mut Monitor) -> Option<Call> {
         let (now_us, rng) = (world.now_us, &mut self.rng);
         let bucket = &mut self.buckets.all[call.bucket];
+        let found = self.closings.check_answer(&call.what, &answer);
+        monitor.report(now_us, Promise::UploadsKept, found);
         match (&call.task, answer) {
             (Task::Write(_), answer) => writes::answered(call, &answer, bucket, now_us, monitor),
             (Task::Repeat, answer) => {

@@ -59,6 +59,7 @@ pub(super) fn draw(rng: &mut Rng, bucket: &KnownBucket, world: &World, has_uploa
     };
     match (rng.weighted(&weights), seen, value) {
         (2, ..) if has_uploads => draft.upload(rng),
+        (1, ..) if has_uploads && draft.settings.strict => draft.upload(rng),
         (1 | 2, ..) => draft.chunked(rng, world.plain_commit_ms()),
         (3, _, value) => {
             draft.condition.take_if(|_| value.is_none());
@@ -92,7 +93,7 @@ pub(super) fn probe(rng: &mut Rng, bucket: &KnownBucket) -> Call {
 }
 
 /// Now and then a round follows a write at once, whatever its outcome was, while some homes may still lack it. That is
-/// a deletion or the same completion, under a condition that never holds.
+/// a deletion or the same completion, under a condition that never holds. A new lock is tried by a removal.
 pub(super) fn follow_up(rng: &mut Rng, call: &Call) -> Option<Call> {
     let never = || Some(Box::new(WriteCondition::matching("no object".to_owned())));
     match (&call.task, &call.what) {
@@ -106,6 +107,22 @@ pub(super) fn follow_up(rng: &mut Rng, call: &Call) -> Option<Call> {
                 ..put.clone()
             };
             Some(Call::new(call.bucket, Request::Put(deletion), Task::Write(Vec::new())))
+        }
+        (Task::Write(_), Request::Put(put)) => {
+            let PutValue::Amendment(amendment) = &put.value else {
+                return None;
+            };
+            let removal = Put {
+                value: PutValue::Removal {
+                    version: amendment.version,
+                    bypasses_governance: rng.per_mille(150),
+                    by_import: false,
+                },
+                ..put.clone()
+            };
+            let locks = matches!(amendment.change, Change::Retention(Some(_)) | Change::LegalHold(true));
+            (locks && rng.per_mille(700))
+                .then(|| Call::new(call.bucket, Request::Put(removal), Task::Write(Vec::new())))
         }
         (Task::Write(_), Request::Upload(upload)) if rng.per_mille(500) => {
             let mut upload = upload.clone();
@@ -310,11 +327,18 @@ impl Draft {
 
     fn amendment(mut self, rng: &mut Rng, of: &SeenVersion) -> Call {
         let may_lock = self.settings.versioning == Versioning::Locked;
-        let change = match rng.weighted(if may_lock { &[25, 35, 10, 30] } else { &[1] }) {
+        // Null versions are few, and a hold or a compliance retention would hide a governance retention for good.
+        let governs = if of.id.is_null() { 60 } else { 0 };
+        let weights = [25, 35, 10, 30, governs];
+        let change = match rng.weighted(if may_lock { &weights } else { &[1] }) {
             0 => Change::Tags(format!("tag={:x}", rng.next_u64())),
             1 => Change::Retention(Some(self.retention(rng))),
             2 => Change::Retention(None),
-            _ => Change::LegalHold(rng.per_mille(500)),
+            3 => Change::LegalHold(rng.per_mille(500)),
+            _ => Change::Retention(Some(Retention {
+                mode: RetentionMode::Governance,
+                until_ms: self.now_ms + 40_000,
+            })),
         };
         self.condition = None;
         self.put(PutValue::Amendment(Box::new(Amendment {

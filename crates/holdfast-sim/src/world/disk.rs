@@ -204,8 +204,7 @@ impl Storage for RecordingDisk {
                 self.note_replaced_body(key, &batch);
             }
             if let (Space::Registers, Some(after)) = (space, value) {
-                let before = self.store.get(*space, key).ok().flatten();
-                let vote = VoteChange::new(seq, key, before.as_deref(), after);
+                let vote = VoteChange::new(seq, key, self.store.get(*space, key), after);
                 if let Some(round) = vote.as_ref().and_then(VoteChange::promise) {
                     self.new_promises.push((round, version_rows(&self.store, key)));
                 }

@@ -395,6 +395,7 @@ impl World {
             return self.gateway_receives(monitor, from, envelope);
         }
         self.receive_listing(monitor, from, to, &mut envelope.message);
+        self.fail_read_of_register(monitor, to, &mut envelope.message);
         self.note_for_rules(from, to, &envelope.message);
         self.note_evidence(from, to, &envelope.message);
         self.feed(monitor, to, Input::Peer(self.id_of(from), envelope));

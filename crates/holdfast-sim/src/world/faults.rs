@@ -14,6 +14,12 @@ const FAR_MS: u64 = 2 * 365 * 86_400_000;
 /// A machine encodes a chunk only every few seconds, so a shorter fault of its codec would mostly hit nothing.
 const WRONG_CODEC_US_MIN: u64 = 15_000_000;
 
+/// Only some writes need stand-ins, so a disk that is full for a shorter time would mostly refuse none of those.
+const DISK_FULL_US_MIN: u64 = 3_000_000;
+
+/// The repair of a register waits for up to 30 s (rule C6), so it meets other faults only after early rot.
+const EARLY_US: u64 = 15_000_000;
+
 /// A fault that will end.
 #[derive(Clone, Debug)]
 pub struct ActiveFault {
@@ -58,6 +64,12 @@ impl World {
 
     /// Prefers kinds that have not taken effect yet, so that a seed meets most of the pairs that it has drawn.
     fn draw_kind(&mut self, monitor: &Monitor) -> FaultKind {
+        let is_early = self
+            .faults_from_us
+            .is_some_and(|from_us| self.now_us < from_us + EARLY_US);
+        if is_early && self.plan.has(FaultKind::Rot) && self.fault_rng.per_mille(500) {
+            return FaultKind::Rot;
+        }
         let (met, kinds) = (
             monitor.coverage.factors_met(),
             [(); 3].map(|()| *self.fault_rng.pick(&self.plan.faults)),
@@ -101,7 +113,7 @@ impl World {
             FaultKind::DiskRefusesWrites => self.members[member].refuses_writes = true,
             FaultKind::Pause => return self.pause(member, lasts_us),
             FaultKind::SlowDisk => self.members[member].slowness = self.fault_rng.spread(10, 500),
-            FaultKind::DiskFull => self.members[member].disk.store.set_full(true),
+            FaultKind::DiskFull => return self.fill_disks(monitor, member, lasts_us + DISK_FULL_US_MIN),
             FaultKind::ChunkErrors => self.members[member].chunk_errors = self.fault_rng.between(100, 900),
             FaultKind::WrongCodec => {
                 self.members[member].coding_errors = self.fault_rng.between(300, 1_000);
@@ -199,6 +211,26 @@ impl World {
             for peer in (0..self.members.len()).filter(|peer| *peer != member) {
                 self.plan_detection(member, peer, 1_000, 2_000_000);
             }
+        }
+    }
+
+    /// Disks of one size fill up together, so most of these faults spare only one or two members.
+    fn fill_disks(&mut self, monitor: &mut Monitor, first: usize, lasts_us: u64) {
+        let mut full = vec![first];
+        if self.fault_rng.per_mille(700) {
+            let others = Vec::from_iter(self.entrances().into_iter().filter(|member| *member != first));
+            let spared = [(); 2].map(|()| self.fault_rng.below(others.len().max(1) as u64) as usize);
+            full.extend((0..others.len()).filter(|at| !spared.contains(at)).map(|at| others[at]));
+        }
+        monitor
+            .trace
+            .line(self.now_us, || format!("the disks {full:?} are full"));
+        for member in full {
+            self.members[member].disk.store.set_full(true);
+            self.members[member].struck_us = self.now_us;
+            let (kind, links) = (FaultKind::DiskFull, Vec::new());
+            let fault = Box::new(ActiveFault { kind, links, member });
+            self.queue.push(self.now_us + lasts_us, Event::EndFault(fault));
         }
     }
 

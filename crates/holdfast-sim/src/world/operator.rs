@@ -175,7 +175,8 @@ impl World {
                 (Situation::Drains, second.into_iter().chain([old]).map(Drain).collect())
             }
             4 => {
-                let (zone, capacity_bytes) = (format!("zone-{}", rng.below(4)), rng.between(1, 8) << 38);
+                let zone_count = if self.plan.requires_zones() { 1 } else { 4 };
+                let (zone, capacity_bytes) = (format!("zone-{}", rng.below(zone_count)), rng.between(1, 8) << 38);
                 (
                     Situation::Updates,
                     vec![Update(Member {

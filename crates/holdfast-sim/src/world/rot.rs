@@ -6,12 +6,15 @@
 use bytes::Bytes;
 use holdfast_core::layout::MemberRole;
 use holdfast_core::types::erasure::{Piece, PieceId};
+use holdfast_core::types::paxos::AcceptorState;
 use holdfast_core::types::place::{Place, after_prefix};
 use holdfast_core::types::record::Record;
 use holdfast_core::types::storage::{ReadError, Space, Storage, Visit};
 use holdfast_core::wire::format::hint::decode_hint;
 use holdfast_core::wire::format::record::decode_row;
+use holdfast_core::wire::format::rows::decode;
 use holdfast_core::wire::message::Message;
+use holdfast_core::wire::round_message::RoundReply;
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::MemoryPiece;
 
@@ -79,12 +82,23 @@ enum Thing {
     Piece(PieceId),
 }
 
+/// The readable register with the highest ballot. A round will probably find its damage while the faults last.
+fn busiest_register(store: &MemoryStore) -> Option<Thing> {
+    let promised = |row: &[u8]| Some(decode::<AcceptorState>("row of a round", row).ok()?.promised);
+    let readable = (store.rows(Space::Registers)).filter(|(key, _)| store.get(Space::Registers, key).is_ok());
+    let (key, _) = readable.max_by_key(|(_, row)| promised(row))?;
+    Some(Thing::Row(Space::Registers, key.to_vec()))
+}
+
 impl World {
     /// Damages data of the victim that another member has, too.
     pub(super) fn rot(&mut self, monitor: &mut Monitor) {
         let victim = self.victim();
-        for _ in 0..AT_ONCE {
+        for turn in 0..=AT_ONCE {
             let mut things = self.things_others_have(monitor, victim);
+            if turn == AT_ONCE {
+                things = Vec::from_iter(busiest_register(&self.members[victim].disk.store));
+            }
             if things.is_empty() {
                 return;
             }
@@ -143,6 +157,24 @@ impl World {
                 monitor.coverage.note(Situation::UnreadableRecordsReplaced);
                 monitor.report(self.now_us, Promise::AllHomesRead, found);
             }
+        }
+    }
+
+    /// Lets a home fail to read a register that another home is repairing, as after a passing I/O error. Lasting damage
+    /// on two of three homes could not be repaired (rule C6).
+    pub(super) fn fail_read_of_register(&mut self, monitor: &mut Monitor, to: usize, message: &mut Message) {
+        if let Message::RoundReply {
+            op,
+            result: Ok(RoundReply::Page(page)),
+        } = message
+            && let [(_, state)] = &mut page.states[..]
+            && self.rules.registers[to].has_asked(*op)
+            && !self.healed
+            && self.fault_rng.per_mille(700)
+        {
+            *state = None;
+            let line = || "FAULT the sender could not read that register".to_owned();
+            monitor.trace.line(self.now_us, line);
         }
     }
 

@@ -4,6 +4,7 @@
 //! rule at once.
 
 use holdfast_core::types::garbage::{GcReply, GcRequest};
+use holdfast_core::types::ids::RequestId;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::{Space, WriteSeq};
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
@@ -19,7 +20,9 @@ use crate::checkers::fills::Fills;
 use crate::checkers::gates::Gates;
 use crate::checkers::judged::Promises;
 use crate::checkers::names::Questions;
+use crate::checkers::registers::RegisterRepairs;
 use crate::checkers::repairs::RepairReads;
+use crate::checkers::stand_ins::Refusals;
 use crate::checkers::votes::SyncedVotes;
 use crate::checkers::witnesses::Sighting;
 use crate::coverage::Situation;
@@ -33,6 +36,10 @@ const GATE_DRIFT_PERCENT: u64 = 5;
 /// What the world remembers in order to judge single rules.
 pub(super) struct RuleEvidence {
     votes: SyncedVotes,
+    /// By member.
+    pub(super) registers: Vec<RegisterRepairs>,
+    /// By member.
+    refusals: Vec<Refusals>,
     pub(super) promises: Promises,
     pub(super) questions: Questions,
     gates: Gates,
@@ -49,6 +56,8 @@ impl RuleEvidence {
     pub(super) fn new(members: usize) -> Self {
         Self {
             votes: SyncedVotes::default(),
+            registers: vec![RegisterRepairs::default(); members],
+            refusals: vec![Refusals::default(); members],
             promises: Promises::default(),
             questions: Questions::default(),
             gates: Gates::default(),
@@ -62,6 +71,7 @@ impl RuleEvidence {
 
     /// Forgets what the member's last process has observed.
     pub(super) fn note_start(&mut self, now_us: u64, member: usize) {
+        (self.registers[member], self.refusals[member]) = Default::default();
         self.sightings[member]
             .iter_mut()
             .for_each(|sighting| sighting.restart(now_us));
@@ -85,6 +95,10 @@ impl World {
         let of = &mut self.members[member];
         for vote in std::mem::take(&mut of.disk.new_votes) {
             monitor.report(self.now_us, Promise::VotesKept, vote.check(member));
+            if let (Some((place, n)), Process::Up(node)) = (vote.repair(), &of.process) {
+                let found = self.rules.registers[member].check_repair(node.layout(), of.id, &place, n);
+                monitor.report(self.now_us, Promise::RegistersCopied, found);
+            }
             of.disk.unsynced_votes.push(vote);
         }
         for (round, rows) in of.disk.new_promises.drain(..).filter(|_| monitor.versions.is_some()) {
@@ -104,9 +118,24 @@ impl World {
         }
     }
 
+    /// Checks the answer to a round that has asked for so many homes.
+    pub(crate) fn check_commits(&self, monitor: &mut Monitor, request: RequestId, needed: usize) {
+        let found = self.rules.votes.check_answer(request, needed);
+        monitor.report(self.now_us, Promise::SyncedAcks, found);
+    }
+
     /// Notes a message that reaches a member.
     pub(super) fn note_for_rules(&mut self, from: usize, to: usize, message: &Message) {
         self.rules.repairs.note_arrival(from, to, message);
+        let sender = self.id_of(from);
+        self.rules.refusals[to].note_arrival(sender, message);
+        if let Message::RoundReply {
+            op,
+            result: Ok(RoundReply::Page(page)),
+        } = message
+        {
+            self.rules.registers[to].note_page(*op, sender, page);
+        }
         match message {
             Message::CompareReply { result: Ok(_), .. } => self.rules.sightings[to][from].note_comparison(),
             Message::RoundReply {
@@ -146,6 +175,13 @@ impl World {
         let Process::Up(node) = &of.process else { return };
         let (now_us, layout, rules) = (self.now_us, node.layout(), &mut self.rules);
         rules.repairs.note_sent(from, &sent.message);
+        let found = (self.ids.get(to)).and_then(|to| rules.refusals[from].check_sent(of.id, *to, &sent.message));
+        monitor.report(now_us, Promise::RefusalsHeeded, found);
+        if let Message::Round { op, ask } = &sent.message
+            && let RoundRequest::Copy(cursor) = &**ask
+        {
+            rules.registers[from].note_question(*op, cursor);
+        }
         // A step may change the layout after it has sent a message, and a reply may wait for a sync.
         let is_current = (sent.header.era, sent.header.epoch) == (layout.stamp().era, layout.epoch());
         match &sent.message {
