@@ -45,6 +45,8 @@ listed_enum! {
         /// Read repair sent a copy to a stale home.
         RepairSent,
         ComparisonDiffered,
+        /// A member counted a comparison with a peer whose disk had differed from its own (rules A1, S2).
+        DifferencesJudged,
         /// Two nodes compared a range, and then its parts.
         ComparisonInPieces,
         ComparisonEqual,
@@ -200,6 +202,8 @@ listed_enum! {
         DisksSwapped,
         /// A fault struck right at a step of a change.
         FaultsAimed,
+        /// A member ended a handover, and still held a chunk that it had to offer (rule L5).
+        OffersJudged,
         /// A dead node started again after it was removed.
         RemovedReturned,
         /// A node found itself outside the layout, and stopped.

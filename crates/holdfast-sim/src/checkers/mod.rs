@@ -183,6 +183,8 @@ pub enum Promise {
     AllSpacesFilled,
     /// A lost disk counts again only after it has copied from half of the homes of each partition (rule S2).
     RefillComplete,
+    /// Two members count as caught up only when both have the records that differed before they compared (rule A1).
+    CaughtUpEqual,
     /// A proposer of a layout continues the highest proposal that a voter has reported (rule L2).
     ProposalContinued,
     /// A member stores a piece of which it is not the home only with a hint or a row of its worklist (rules E3, E6).

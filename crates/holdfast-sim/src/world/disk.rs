@@ -1,5 +1,6 @@
 //! A node's disk: the in-memory store, and a log of what each step wrote, for the checkers.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -42,6 +43,8 @@ pub struct RecordingDisk {
     new_pieces: Vec<(ChunkId, PieceBody)>,
     /// The chunks of each pending removal, and the stamp under which it began.
     drops: BTreeMap<ChunkToken, (Vec<ChunkId>, LayoutStamp)>,
+    /// A partition, and how many more listings of its chunks fail. Reads of single entries succeed.
+    pub(super) index_errors: Cell<Option<(Partition, u8)>>,
     chunk_operations: Vec<ChunkToken>,
     removals: Vec<Vec<(Partition, ChunkId)>>,
     /// Chunks that the disk held when it was told to remove them, or when a fault took them.
@@ -311,6 +314,13 @@ impl Storage for RecordingDisk {
         after: Option<ChunkId>,
         count_max: usize,
     ) -> Result<Vec<StoredChunk>, ReadError> {
+        if let Some((failing, left)) = self.index_errors.get()
+            && failing == partition
+            && count_max > 1
+        {
+            self.index_errors.set((left > 1).then(|| (failing, left - 1)));
+            return Err(ReadError::Io);
+        }
         let chunks = self.store.chunks(partition, after, count_max)?;
         let last = chunks.last().filter(|_| chunks.len() == count_max);
         self.reads.chunks(partition, after, last.map(|chunk| chunk.header.id));

@@ -75,6 +75,8 @@ impl World {
                 }
             }
         }
+        self.check_caught_up(monitor, member);
+        self.watch_handover(monitor, member);
         self.check_chunk_operations(monitor, member, layout.stamp());
         self.check_rules_after_step(monitor, member);
         let mut loads = Vec::new();
@@ -278,13 +280,16 @@ impl World {
         self.plan_disk(member);
     }
 
-    pub(super) fn send(&mut self, monitor: &mut Monitor, from: usize, to: NodeId, envelope: Envelope) {
+    pub(super) fn send(&mut self, monitor: &mut Monitor, from: usize, to: NodeId, mut envelope: Envelope) {
         let Some(to) = self.number_of(to) else {
             return;
         };
         let found = dots::check_message(&monitor.truth, &envelope);
         monitor.report(self.now_us, Promise::OneDotOneValue, found);
         note_sent(monitor, from, &envelope);
+        self.watch_comparisons(monitor, from, to, &envelope.message);
+        self.note_offers(from, to, &envelope.message);
+        self.refuse_range(monitor, to, &mut envelope.message);
         self.check_rules_of_message(monitor, from, to, &envelope);
         self.check_evidence(monitor, from, to, &envelope.message);
         self.check_listing_reply(monitor, from, to, &envelope.message);
@@ -302,6 +307,7 @@ impl World {
         if is_at_risk && is_racing && !self.healed && self.rng.per_mille(self.plan.round_loss)
             || self.is_missed(monitor, to, &envelope.message)
             || self.disturbs_repair(from, &envelope.message)
+            || self.is_kept_from_refill(monitor, [from, to], &envelope.message)
             || self.disturb_change(monitor, [from, to], &envelope.message)
         {
             self.contacts[from][to].dropped_us = self.now_us;

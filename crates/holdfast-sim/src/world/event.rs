@@ -78,6 +78,8 @@ pub(super) enum Event {
     },
     /// An operator asks for a change of the members.
     Operate,
+    /// A fault strikes a member that is about to hand over its chunks.
+    DisturbHandover(usize),
     ChangeCode,
     /// The operator takes the next step after a loss within the budget.
     Recover,
@@ -131,6 +133,7 @@ pub(super) fn addressee(event: &Event) -> Option<usize> {
         | Event::CutStandIn
         | Event::ReconnectStandIn { .. }
         | Event::Operate
+        | Event::DisturbHandover(_)
         | Event::ChangeCode
         | Event::Recover
         | Event::ReadOldRecords(..)

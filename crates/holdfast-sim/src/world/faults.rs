@@ -207,6 +207,7 @@ impl World {
             (of.chunk_errors, of.coding_errors, of.struck_us) = (0, 0, self.now_us);
             of.refuses_writes = false;
             of.disk.store.set_full(false);
+            of.disk.index_errors.set(None);
             of.clock.offset_ms = offset_ms;
             for peer in (0..self.members.len()).filter(|peer| *peer != member) {
                 self.plan_detection(member, peer, 1_000, 2_000_000);

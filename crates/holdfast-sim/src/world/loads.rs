@@ -113,6 +113,7 @@ impl World {
         if let Process::Up(node) = &mut of.process {
             let (kind, trust) = (trace_text::input_kind(&input), node.trust());
             of.disk.reads.begin_step(rows);
+            let index_errors = of.disk.index_errors.get();
             node.handle(now, input, &mut of.disk, &mut effects);
             if node.trust() != Trust::Sound {
                 of.abstained_us = u64::MAX;
@@ -120,7 +121,8 @@ impl World {
                 of.abstained_us = self.now_us;
             }
             let found = (of.disk.reads.end_step()).map(|read| format!("n{member} reads {read} on the input `{kind}`"));
-            let excuse = excuse.or(of.disk.reads.has_met_damage().then_some(Exemption::DamagedDiskRead));
+            let has_met_damage = of.disk.reads.has_met_damage() || of.disk.index_errors.get() != index_errors;
+            let excuse = excuse.or(has_met_damage.then_some(Exemption::DamagedDiskRead));
             monitor.report_unless(self.now_us, Promise::LoadedFirst, found, excuse);
         }
         // Once a request has sent its write, its further loads are for replies, which may demand a second fan-out (rule D4).

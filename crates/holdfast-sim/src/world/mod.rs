@@ -7,6 +7,7 @@
 
 mod absence;
 mod budget;
+mod catching_up;
 mod chunks;
 mod clock;
 mod codes;
@@ -20,6 +21,7 @@ mod failing_disk;
 mod faults;
 mod gateway;
 mod gossip;
+mod handovers;
 mod hosts;
 mod lifecycle;
 mod listings;
@@ -462,6 +464,7 @@ impl World {
             Event::ReconnectStandIn { member } => self.cut_from_others(&[member], false),
             Event::BeginFault(member) => self.begin_fault(monitor, member),
             Event::Operate => self.operate(monitor),
+            Event::DisturbHandover(member) => self.disturb_handover(monitor, member),
             Event::ChangeCode => self.change_code(monitor),
             Event::Recover => self.recover(monitor),
             Event::ReadOldRecords(member, cursor) => self.read_old_records(monitor, member, &cursor),

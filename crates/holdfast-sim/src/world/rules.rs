@@ -11,7 +11,9 @@ use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::round_message::{RoundReply, RoundRequest};
 
+use super::catching_up::Differences;
 use super::chunks::GATE_LIVES;
+use super::handovers::Handover;
 use super::listings::AskedWalks;
 use super::{Process, World};
 use crate::checkers::Promise;
@@ -49,6 +51,9 @@ pub(super) struct RuleEvidence {
     pub(super) sightings: Vec<Vec<Sighting>>,
     /// By member.
     fills: Vec<Fills>,
+    /// By member.
+    pub(super) handovers: Vec<Option<Handover>>,
+    pub(super) differences: Differences,
     choices: Choices,
 }
 
@@ -65,6 +70,8 @@ impl RuleEvidence {
             walks: AskedWalks::default(),
             sightings: vec![vec![Sighting::default(); members]; members],
             fills: vec![Fills::default(); members],
+            handovers: vec![None; members],
+            differences: Differences::default(),
             choices: Choices::default(),
         }
     }
@@ -76,9 +83,12 @@ impl RuleEvidence {
             .iter_mut()
             .for_each(|sighting| sighting.restart(now_us));
         self.fills[member] = Fills::default();
+        self.handovers[member] = None;
+        self.differences.note_start(member);
     }
 
     pub(super) fn note_row(&mut self, now_us: u64, member: usize, change: &RowChange) {
+        self.differences.note_row(change);
         if change.space == Space::Hints
             && (change.before.is_some() || change.after.is_some())
             && let Some((place, _)) = Place::parse(&change.key)

@@ -1,0 +1,275 @@
+//! *A comparison counts only if it has brought over what differed before it began* (rules A1, S2).
+//!
+//! A comparison that counts too early loses a write only if no other home has it. So the world notes from the two disks
+//! what differs when a member begins to compare, and looks again when the member takes the peer for caught up, or ends
+//! its refill from that peer. Later writes are not judged, nor are disks with damage, which repair themselves.
+//!
+//! A simulated refill has so few rows that its first comparison would copy them all. So while faults last, some keys
+//! do not reach a refilling member for a while, and its peers refuse some ranges as an overloaded disk would.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::layout::LayoutStamp;
+use holdfast_core::node::Node;
+use holdfast_core::types::ids::Dot;
+use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::place::Place;
+use holdfast_core::types::record::Record;
+use holdfast_core::types::storage::{Space, Storage};
+use holdfast_core::wire::format::record::decode_row;
+use holdfast_core::wire::message::{ComparisonSubject, Message, Refusal};
+use holdfast_core::wire::round_message::RoundRequest;
+
+use super::{Process, World};
+use crate::checkers::Promise;
+use crate::coverage::Situation;
+use crate::monitor::Monitor;
+use crate::observation::RowChange;
+
+/// A repair that began this recently may still run. A comparison then relies on it, although it has read older copies.
+const REPAIR_US_MAX: u64 = 30_000_000;
+/// Comparisons count for a refill after this many message lives (rule S2).
+const LIVES_TO_WAIT: u64 = 3;
+/// A refill is hindered for this long after its comparisons have begun to count, which is time for two with each peer.
+const HINDERED_US: u64 = 10_000_000;
+/// The comparison requests of a hindered refill that are refused, per mille.
+const REFUSED_PER_MILLE: u64 = 150;
+
+/// What the comparisons of a member with a peer are for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Goal {
+    CatchUp,
+    Refill,
+}
+
+/// A sibling or an upload that the member `holder` has, and that `lacker` has not seen.
+#[derive(Debug)]
+struct Difference {
+    space: Space,
+    key: Vec<u8>,
+    /// `None` for an upload.
+    dot: Option<Dot>,
+    holder: usize,
+    lacker: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Differences {
+    /// By member, goal and peer: what differed before their first comparison, and in which layout.
+    open: BTreeMap<(usize, Goal, usize), (LayoutStamp, Vec<Difference>)>,
+    /// When each member last began to repair a key.
+    repairs_us: BTreeMap<(usize, Place), u64>,
+}
+
+impl Differences {
+    /// A member's new process begins anew. Its peers may still count earlier comparisons, so they are not judged.
+    pub(super) fn note_start(&mut self, member: usize) {
+        self.open.retain(|(of, ..), _| *of != member);
+        self.repairs_us.retain(|(of, _), _| *of != member);
+        let of_peers = self.open.iter_mut().filter(|((.., peer), _)| *peer == member);
+        of_peers.for_each(|(_, (_, rows))| rows.clear());
+    }
+
+    /// A row that is being erased may be missing on any disk.
+    pub(super) fn note_row(&mut self, change: &RowChange) {
+        for (_, rows) in self.open.values_mut().filter(|_| change.after.is_none()) {
+            rows.retain(|row| row.space != change.space || row.key != change.key);
+        }
+    }
+}
+
+impl World {
+    pub(super) fn node_of(&self, member: usize) -> Option<&Node> {
+        match &self.members.get(member)?.process {
+            Process::Up(node) => Some(node),
+            _ => None,
+        }
+    }
+
+    fn record_on(&self, member: usize, key: &[u8]) -> Option<Record> {
+        let row = self.members[member].disk.store.get(Space::Rows, key).ok()??;
+        decode_row(row).ok().map(|(_, record)| record)
+    }
+
+    /// Whether a difference exists now, in a row that the two members compare. A refilling member may lack the bucket.
+    fn differs(&self, (member, goal, peer): (usize, Goal, usize), row: &Difference) -> bool {
+        let is_unseen = row.dot.map_or_else(
+            || {
+                let has = |of: usize| self.members[of].disk.store.get(row.space, &row.key) != Ok(None);
+                has(row.holder) && !has(row.lacker)
+            },
+            |dot| {
+                (self.record_on(row.holder, &row.key)).is_some_and(|record| record.find(dot).is_some())
+                    && (self.record_on(row.lacker, &row.key)).is_none_or(|record| !record.context().covers(dot))
+            },
+        );
+        let is_shared = || {
+            let (place, _) = Place::parse(&row.key)?;
+            let copies_at = |of| {
+                Some(
+                    self.node_of(of)?
+                        .registry()
+                        .bucket_by_id(place.bucket)?
+                        .settings
+                        .copies(),
+                )
+            };
+            let copies = copies_at(peer).filter(|copies| goal == Goal::Refill || copies_at(member) == Some(*copies))?;
+            let homes = self.node_of(member)?.layout().old_homes(place.partition, copies);
+            Some(
+                homes
+                    .filter(|home| [self.ids[member], self.ids[peer]].contains(home))
+                    .count()
+                    == 2,
+            )
+        };
+        let is_intact = |of: usize| {
+            let disk = &self.members[of].disk;
+            disk.rotted.is_empty() && !disk.store.has_damaged_table
+        };
+        is_unseen && is_intact(member) && is_intact(peer) && is_shared() == Some(true)
+    }
+
+    /// Everything in a space of the holder's disk, as a possible difference.
+    fn held_by(&self, holder: usize, lacker: usize, space: Space) -> impl Iterator<Item = Difference> {
+        self.members[holder].disk.store.rows(space).flat_map(move |(key, row)| {
+            let dots = match space {
+                Space::Rows => decode_row(row).map_or(Vec::new(), |(_, record)| {
+                    record.siblings().iter().map(|sibling| Some(sibling.dot)).collect()
+                }),
+                _ => vec![None],
+            };
+            dots.into_iter().map(move |dot| Difference {
+                space,
+                key: key.to_vec(),
+                dot,
+                holder,
+                lacker,
+            })
+        })
+    }
+
+    fn note_differences(&mut self, pair: (usize, Goal, usize), stamp: LayoutStamp) {
+        let ((member, goal, peer), known) = (pair, &self.rules.differences);
+        // A refill begins anew in each layout, but a comparison that has ended still counts for catching up.
+        if (known.open.get(&pair)).is_some_and(|(of, _)| *of == stamp || goal == Goal::CatchUp) {
+            return;
+        }
+        let further = match goal {
+            Goal::CatchUp => self.held_by(member, peer, Space::Rows),
+            Goal::Refill => self.held_by(peer, member, Space::Uploads),
+        };
+        let may_be_in_repair = |row: &Difference| {
+            let begun_us = Place::parse(&row.key).and_then(|(place, _)| known.repairs_us.get(&(member, place)));
+            goal == Goal::CatchUp && begun_us.is_some_and(|begun_us| self.now_us < begun_us + REPAIR_US_MAX)
+        };
+        let rows = self.held_by(peer, member, Space::Rows).chain(further);
+        let rows = Vec::from_iter(rows.filter(|row| self.differs(pair, row) && !may_be_in_repair(row)));
+        self.rules.differences.open.insert(pair, (stamp, rows));
+    }
+
+    fn check_differences(&self, monitor: &mut Monitor, pair: (usize, Goal, usize), promise: Promise) {
+        let ((member, _, peer), open) = (pair, self.rules.differences.open.get(&pair));
+        let stamp = self.node_of(member).map(|node| node.layout().stamp());
+        let Some((_, rows)) = open.filter(|(of, rows)| Some(*of) == stamp && !rows.is_empty()) else {
+            return;
+        };
+        monitor.coverage.note(Situation::DifferencesJudged);
+        let found = rows.iter().find(|row| self.differs(pair, row)).map(|row| {
+            let place = Place::parse(&row.key).map(|(place, _)| place.key);
+            format!("n{member} counts its comparison with n{peer}, but {place:?} still differs: {row:?}")
+        });
+        monitor.report(self.now_us, promise, found);
+    }
+
+    /// Follows a member's comparisons and repairs by a message that it sends.
+    pub(super) fn watch_comparisons(&mut self, monitor: &mut Monitor, from: usize, to: usize, message: &Message) {
+        let Some(node) = self.node_of(from).filter(|_| !monitor.has_real_jobs) else {
+            return;
+        };
+        let (stamp, is_filling) = (node.layout().stamp(), node.trust() == Trust::Filling);
+        match message {
+            Message::Compare {
+                what: ComparisonSubject::Rows(Space::Rows),
+                from: first,
+                ..
+            } if first.is_empty() => {
+                if node.not_caught_up().contains(&self.ids[to]) {
+                    self.note_differences((from, Goal::CatchUp, to), stamp);
+                }
+                if is_filling {
+                    self.note_differences((from, Goal::Refill, to), stamp);
+                }
+            }
+            Message::Read {
+                place, to_merge: true, ..
+            } => _ = (self.rules.differences.repairs_us).insert((from, place.clone()), self.now_us),
+            // A refill asks for all acceptor states once it has the peer's rows. In a joint layout, a fill does so too.
+            Message::Round { ask, .. }
+                if is_filling
+                    && !node.layout().is_joint()
+                    && matches!(&**ask, RoundRequest::Copy(cursor) if cursor.only.is_none()) =>
+            {
+                self.check_differences(monitor, (from, Goal::Refill, to), Promise::RefillComplete);
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks the peers that a member has come to take for caught up in a step.
+    pub(super) fn check_caught_up(&mut self, monitor: &mut Monitor, member: usize) {
+        let awaited = (self.rules.differences.open).range((member, Goal::CatchUp, 0)..(member, Goal::Refill, 0));
+        let awaited = Vec::from_iter(awaited.map(|(pair, _)| *pair));
+        let Some(node) = self.node_of(member).filter(|_| !awaited.is_empty()) else {
+            return;
+        };
+        let behind = node.not_caught_up();
+        for pair in awaited
+            .into_iter()
+            .filter(|(.., peer)| !behind.contains(&self.ids[*peer]))
+            .collect::<Vec<_>>()
+        {
+            self.check_differences(monitor, pair, Promise::CaughtUpEqual);
+            self.rules.differences.open.remove(&pair);
+        }
+        // A peer that returns is compared anew.
+        if let Process::Up(node) = &self.members[member].process {
+            let is_kept = |of, goal, peer: usize| of != member || goal == Goal::Refill || node.is_up(self.ids[peer]);
+            (self.rules.differences.open).retain(|(of, goal, peer), _| is_kept(*of, *goal, *peer));
+        }
+    }
+
+    /// Whether the world hinders a member's refill now. It spares every fourth process.
+    fn is_refill_hindered(&self, monitor: &Monitor, member: usize) -> bool {
+        let lasts_us = LIVES_TO_WAIT * self.plan.message_life_ms * 1_000 + HINDERED_US;
+        !self.healed
+            && !self.plan.is_calm()
+            && !monitor.has_real_jobs
+            && self.node_of(member).is_some_and(|node| node.trust() == Trust::Filling)
+            && self.now_us < self.members[member].up_since_us + lasts_us
+            && !self.members[member].up_since_us.is_multiple_of(4)
+    }
+
+    /// Whether a message is lost because it would bring a hindered refill one of its delayed keys, which are a quarter.
+    pub(super) fn is_kept_from_refill(&self, monitor: &Monitor, [from, to]: [usize; 2], message: &Message) -> bool {
+        let (member, place) = match message {
+            Message::Write(write) => (to, &write.place),
+            Message::Read {
+                place, to_merge: true, ..
+            } => (from, place),
+            _ => return false,
+        };
+        let sum = || place.row_key().into_iter().fold(0, u8::wrapping_add);
+        self.is_refill_hindered(monitor, member) && sum().is_multiple_of(4)
+    }
+
+    /// Turns some answers to a hindered refill into refusals. That is faithful, because answering changes no disk.
+    pub(super) fn refuse_range(&mut self, monitor: &Monitor, to: usize, message: &mut Message) {
+        if let Message::CompareReply { result, .. } = message
+            && self.is_refill_hindered(monitor, to)
+            && self.load_rng.per_mille(REFUSED_PER_MILLE)
+        {
+            *result = Err(Refusal::Overloaded);
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! *A member ends its handover only after it has offered each of its chunks to enough homes* (rules L5, T1).
+//!
+//! A chunk that was left out is lost only if the other members have left it out, too. So the world judges each handover
+//! by its own offers. It judges the copies that the disk held when the handover began, in layouts without codes.
+//!
+//! A simulated handover of chunks takes milliseconds, so faults would seldom meet it. The world therefore aims at
+//! its start: the member loses its connections for a moment, or cannot read a part of its index of chunks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_core::layout::LayoutStamp;
+use holdfast_core::node::{HandoverStage, Input};
+use holdfast_core::types::ids::{ChunkId, NodeId, Partition};
+use holdfast_core::wire::layout_message::LayoutRequest;
+use holdfast_core::wire::message::{ComparisonSubject, Message};
+
+use super::disk::names_chunk;
+use super::{Event, World};
+use crate::checkers::Promise;
+use crate::checkers::layouts::n_of_any;
+use crate::coverage::Situation;
+use crate::monitor::Monitor;
+
+/// The handovers of chunks that are disturbed, per mille.
+const DISTURBED_PER_MILLE: u64 = 300;
+/// So many listings of a partition's chunks fail. The first scan of a handover only counts, and the second one sends.
+const INDEX_ERRORS: u8 = 2;
+
+/// The handover of one process in one layout.
+#[derive(Clone, Debug)]
+pub(super) struct Handover {
+    stamp: LayoutStamp,
+    stage: HandoverStage,
+    /// The chunks that the disk held at the start, each with the members to which it was offered.
+    offers: BTreeMap<(Partition, ChunkId), BTreeSet<NodeId>>,
+}
+
+impl World {
+    /// Notes the chunks that a member offers in a message.
+    pub(super) fn note_offers(&mut self, from: usize, to: usize, message: &Message) {
+        if let Message::Layout { ask, .. } = message
+            && let LayoutRequest::Lacks(ComparisonSubject::Chunks, offered) = &**ask
+            && let Some(Some(handover)) = self.rules.handovers.get_mut(from)
+        {
+            for ((_, id), homes) in &mut handover.offers {
+                let is_offered = offered.rows.iter().any(|(key, _)| names_chunk(key, *id));
+                homes.extend(is_offered.then_some(self.ids[to]));
+            }
+        }
+    }
+
+    /// Follows a member's handover after a step, and checks it if it has just ended.
+    pub(super) fn watch_handover(&mut self, monitor: &mut Monitor, member: usize) {
+        let Some(node) = self.node_of(member).filter(|_| !monitor.has_real_jobs) else {
+            return;
+        };
+        let (stamp, stage) = (node.layout().stamp(), node.move_progress().0);
+        let known = self.rules.handovers[member].take().filter(|known| known.stamp == stamp);
+        if stage == HandoverStage::Done {
+            let found = known.and_then(|known| self.find_unoffered(monitor, member, &known));
+            return monitor.report(self.now_us, Promise::HandedOver, found);
+        }
+        let reaches_chunks = stage == HandoverStage::Chunks && known.as_ref().is_none_or(|known| known.stage < stage);
+        if reaches_chunks && self.change_rng.per_mille(DISTURBED_PER_MILLE) {
+            self.queue.push(self.now_us, Event::DisturbHandover(member));
+        }
+        let held = self.members[member].disk.store.pieces().map(|piece| piece.id());
+        let unoffered = || held.map(|id| ((id.partition, id.chunk), BTreeSet::new())).collect();
+        let offers = known.map_or_else(unoffered, |known| known.offers);
+        self.rules.handovers[member] = Some(Handover { stamp, stage, offers });
+    }
+
+    /// A home that keeps a chunk in a settled layout owes only the copies that the budget counts on, because
+    /// comparisons reach the homes that are down. Every other member owes the chunk to all homes.
+    fn find_unoffered(&self, monitor: &mut Monitor, member: usize, handover: &Handover) -> Option<String> {
+        let (of, node) = (&self.members[member], self.node_of(member)?);
+        let (layout, registry) = (node.layout(), node.registry());
+        let mut offers = handover.offers.iter().filter(|_| !layout.has_codes());
+        offers.find_map(|(chunk, offered)| {
+            let header = of
+                .disk
+                .chunk_header(*chunk)
+                .filter(|_| !of.disk.removed.contains(chunk))?;
+            let homes = layout.new_homes(chunk.0, n_of_any(&registry, header.owner.bucket)?);
+            let needed = match (homes.contains(&of.id) && !layout.is_joint(), layout.is_moving_chunks()) {
+                (false, _) => homes.len(),
+                (true, true) => homes.len() / 2 + 1,
+                (true, false) => 1,
+            };
+            let has_had = |home: usize| {
+                let home = &self.members[home];
+                home.is_disk_lost || home.has_left || home.disk.has_had_chunk(*chunk)
+            };
+            let is_served = |home: &&NodeId| {
+                **home == of.id || offered.contains(home) && self.number_of(**home).is_some_and(has_had)
+            };
+            let served = homes.iter().filter(is_served).count();
+            monitor.coverage.note(Situation::OffersJudged);
+            (served < needed).then(|| {
+                format!("n{member} ends its handover, but has brought {chunk:?} to only {served} of {homes:?}")
+            })
+        })
+    }
+
+    /// Strikes a member that is about to hand over its chunks.
+    pub(super) fn disturb_handover(&mut self, monitor: &mut Monitor, member: usize) {
+        let of = &mut self.members[member];
+        let partitions = Vec::from_iter(of.disk.store.pieces().map(|piece| piece.id().partition));
+        let may_strike = !self.healed && !self.plan.is_calm() && self.faults_from_us.is_some();
+        if !may_strike || partitions.is_empty() || of.running(self.now_us).is_none() {
+            return;
+        }
+        of.struck_us = self.now_us;
+        let line = || format!("FAULT strikes the handover of n{member}");
+        monitor.trace.line(self.now_us, line);
+        if self.change_rng.per_mille(500) {
+            let partition = *self.change_rng.pick(&partitions);
+            return of.disk.index_errors.set(Some((partition, INDEX_ERRORS)));
+        }
+        for peer in (0..self.members.len()).filter(|peer| *peer != member) {
+            if self.members[member].connected_to[peer].take().is_some() {
+                self.feed(monitor, member, Input::PeerDown(self.ids[peer]));
+                self.plan_detection(member, peer, 200_000, 3_000_000);
+            }
+        }
+    }
+}
