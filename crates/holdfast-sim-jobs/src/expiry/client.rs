@@ -41,7 +41,7 @@ enum Protection {
     RetentionUntil(u64),
 }
 
-fn tags(value: &str) -> Tags {
+pub(super) fn tags(value: &str) -> Tags {
     Tags([("t".to_owned(), value.to_owned())].into())
 }
 

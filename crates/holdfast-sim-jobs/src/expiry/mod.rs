@@ -2,12 +2,14 @@
 //!
 //! No version may expire early, and after the faults every version that is due must expire. `client.rs` makes the
 //! requests for one key, and `oracle.rs` computes when its versions are due. `operator.rs` changes the rules and the
-//! versioning, and `evidence.rs` judges the job's requests.
+//! versioning, and `evidence.rs` judges the job's requests. `siblings.rs` and `newer_kept.rs` each use a second bucket.
 
 mod client;
 mod evidence;
+mod newer_kept;
 mod operator;
 mod oracle;
+mod siblings;
 
 use std::ops::Range;
 
@@ -20,8 +22,10 @@ use crate::simulation::Simulation;
 use crate::site::{DAY_MS, Site, SiteOptions};
 use client::{BUCKET, HIDDEN, KeyClient, LOCKED, REMOVED, RETAGGED_EARLY, RETAGGED_LATE, UNDONE};
 use evidence::{LAST_MARKER_REMOVED, PASS_OVERTAKEN};
+use newer_kept::{COUNT_OUTDATED, CountedKey};
 use operator::{VERSIONING_CHANGED, manage_rules, manage_versioning};
 use oracle::{Folder, KeyHistory, Rules};
+use siblings::{SIBLING_KEPT, SiblingKey};
 
 pub const CASES: &[&str] = &[
     RETAGGED_EARLY,
@@ -33,13 +37,15 @@ pub const CASES: &[&str] = &[
     LAST_MARKER_REMOVED,
     PASS_OVERTAKEN,
     VERSIONING_CHANGED,
+    SIBLING_KEPT,
+    COUNT_OUTDATED,
 ];
 pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::ExpiryByPlainRead, 3),
-    (Planted::ExpiryIgnoresRetag, 4),
+    (Planted::ExpiryIgnoresRetag, 12),
     (Planted::SuccessorUnread, 0),
     (Planted::OwnClockTrusted, 10),
-    (Planted::ReplacedRulesApplied, 1),
+    (Planted::ReplacedRulesApplied, 21),
     (Planted::MarkerExpiresBesideAbsentMember, 14),
 ];
 
@@ -111,9 +117,10 @@ pub async fn run(sim: Simulation) {
         };
         working.push(tokio::spawn(client.work(rng.below(FAULTS_MS * 3 / 4))));
     }
-    let (withdrawals_us, (), ()) = tokio::join!(
+    let (withdrawals_us, (), (sibling_keys, counted_keys), ()) = tokio::join!(
         manage_rules(&sim, &site, rules, withdraws),
         manage_versioning(&sim, &site, versioning),
+        write_second_bucket(&sim, &site),
         site.heal_after(FAULTS_MS)
     );
     let mut clients = Vec::new();
@@ -121,7 +128,17 @@ pub async fn run(sim: Simulation) {
         clients.push(work.await.expect("a panic ends the run"));
     }
     await_expiries(&sim, &site, &clients).await;
-    check_requests(&sim, &site, &clients, &withdrawals_us);
+    for key in &sibling_keys {
+        key.check(&sim, &site).await;
+    }
+    for key in &counted_keys {
+        key.await_expiries(&sim, &site).await;
+    }
+    check_requests(&sim, &site, &clients, &counted_keys, &withdrawals_us);
+    check_not_early(&sim, clients).await;
+}
+
+async fn check_not_early(sim: &Simulation, clients: Vec<KeyClient>) {
     for mut client in clients {
         for at in 0..client.history.versions.len() {
             // All hints are delivered by now.
@@ -136,11 +153,29 @@ pub async fn run(sim: Simulation) {
     }
 }
 
-fn check_requests(sim: &Simulation, site: &Site, clients: &[KeyClient], withdrawals_us: &[Range<u64>]) {
+/// A seed has only one of the two kinds, because each bucket costs a pass on every day.
+async fn write_second_bucket(sim: &Simulation, site: &Site) -> (Vec<SiblingKey>, Vec<CountedKey>) {
+    if sim.options.seed.is_multiple_of(2) {
+        (siblings::write(sim, site).await, Vec::new())
+    } else {
+        (Vec::new(), newer_kept::write(sim, site).await)
+    }
+}
+
+fn check_requests(
+    sim: &Simulation,
+    site: &Site,
+    clients: &[KeyClient],
+    counted_keys: &[CountedKey],
+    withdrawals_us: &[Range<u64>],
+) {
     let histories = Vec::from_iter(clients.iter().map(|client| &client.history));
     let requests = site.take_recorded_requests();
     if let Some(found) = evidence::check_versions(&requests, &histories) {
         sim.violation("ExpiryConfirmed", found);
+    }
+    if let Some(found) = counted_keys.iter().find_map(|key| key.check_removals(&requests)) {
+        sim.violation("ExpiresOnlyWhenDue", found);
     }
     if let Some(found) = evidence::check_last_markers(sim, &requests, &histories) {
         sim.violation("LastMarkerKept", found);

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use holdfast_core::types::bucket::Versioning;
 use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::buckets::set_configuration;
 use holdfast_objects::buckets::versioning::{VersioningChange, change_versioning};
 use holdfast_s3::configuration::lifecycle::LIFECYCLE;
@@ -63,6 +64,20 @@ pub(super) async fn manage_versioning(sim: &Simulation, site: &Site, first: Vers
     changing.await;
     sim.trace(format_args!("the operator has made {change:?}"));
     sim.cover(VERSIONING_CHANGED);
+}
+
+/// Creates a second bucket. Its rule must have no prefix, or `evidence.rs` would take its listings for the first one's.
+pub(super) async fn create_with_rule(site: &Site, name: &'static str, mut new: CreateBucket, rule: &str) {
+    objects::ROOT_KEY_ID.clone_into(&mut new.owner);
+    site.retry("create the second bucket", move |backend| async move {
+        backend.client_for(objects::operator()).create_bucket(name, new).await
+    })
+    .await;
+    let rule = format!("<Rule><ID>{name}</ID><Status>Enabled</Status>{rule}</Rule>");
+    site.retry("set the second bucket's rule", move |backend| async move {
+        objects::set_lifecycle(&backend, name, &rule).await
+    })
+    .await;
 }
 
 /// Sleeps until shortly after one of the next midnights, when passes have just begun.

@@ -51,6 +51,8 @@ pub(super) struct Cluster {
     pub(super) inboxes: BTreeMap<NodeId, mpsc::UnboundedSender<(NodeId, Bytes)>>,
     /// The backends' requests with their times, once a workload has asked for them.
     pub(super) requests: Option<Vec<RecordedRequest>>,
+    /// For each key, a workload that waits for the next removal of one of its versions.
+    pub(super) removal_waiters: BTreeMap<String, oneshot::Sender<()>>,
     waiting: BTreeMap<ClientToken, oneshot::Sender<Answer>>,
 }
 
@@ -81,6 +83,7 @@ impl Cluster {
             write_stalls: WriteStalls::default(),
             inboxes: BTreeMap::new(),
             requests: None,
+            removal_waiters: BTreeMap::new(),
             waiting: BTreeMap::new(),
         };
         // A site that starts late is fast-forwarded from time 0, so that the clocks of all sites agree.

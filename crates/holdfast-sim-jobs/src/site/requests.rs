@@ -2,7 +2,8 @@
 
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::place::Place;
-use holdfast_core::wire::request::{List, Request};
+use holdfast_core::wire::request::{List, PutValue, Request};
+use tokio::sync::oneshot;
 
 use super::Site;
 use super::cluster::Cluster;
@@ -21,10 +22,27 @@ impl Site {
     pub fn take_recorded_requests(&self) -> Vec<RecordedRequest> {
         self.cluster.lock().requests.replace(Vec::new()).unwrap_or_default()
     }
+
+    /// Waits until a version of this key is being removed. Returns false after a timeout.
+    pub async fn await_removal(&self, key: &str, within_ms: u64) -> bool {
+        let (sender, removal) = oneshot::channel();
+        self.cluster.lock().removal_waiters.insert(key.to_owned(), sender);
+        tokio::select! {
+            biased;
+            sent = removal => sent.is_ok(),
+            () = self.sim.sleep_ms(within_ms) => false,
+        }
+    }
 }
 
 impl Cluster {
     pub(super) fn record(&mut self, node: usize, request: &Request) {
+        if let Request::Put(put) = request
+            && matches!(put.value, PutValue::Removal { .. })
+            && let Some(waiter) = self.removal_waiters.remove(&put.key.key)
+        {
+            let _ = waiter.send(());
+        }
         let Some(mut requests) = self.requests.take() else {
             return;
         };
