@@ -19,7 +19,7 @@ use super::bucket::{ForeignBucket, ForeignVersion};
 pub(super) struct ForeignRequest {
     pub(super) method: Method,
     pub(super) bucket: String,
-    key: String,
+    pub(super) key: String,
     query: BTreeMap<String, String>,
     headers: HeaderMap,
     body: Bytes,

@@ -30,6 +30,8 @@ pub struct ForeignBucket {
     pub keys: BTreeMap<String, Vec<ForeignVersion>>,
     /// Listings leave these keys out, as MinIO does with `a/b` while `a` exists.
     pub unlisted: BTreeSet<String>,
+    /// Every request for this key takes some seconds.
+    pub slow_key: Option<&'static str>,
     ids_used: u64,
 }
 
@@ -60,6 +62,7 @@ impl ForeignBucket {
             versioning,
             keys: BTreeMap::new(),
             unlisted: BTreeSet::new(),
+            slow_key: None,
             ids_used: 0,
         }
     }

@@ -25,6 +25,8 @@ pub use bucket::{ForeignBucket, ForeignVersion, NULL_ID, etag_of};
 
 /// The longest stall of a download. It can outlast an import's verification, but stays below the request timeout.
 pub const STALL_MS_MAX: u64 = 14_000;
+/// The delay of a bucket's slow key. An import saves its progress at least twice meanwhile.
+const SLOW_KEY_DELAY: Duration = Duration::from_millis(2_500);
 
 pub struct ForeignStore(Mutex<StoreState>);
 
@@ -98,10 +100,10 @@ impl StoreState {
             && request.is_get_object()
             && !request.has_range()
             && self.rng.per_mille(self.stalls_per_mille);
-        (
-            response,
-            stalls.then(|| Duration::from_millis(self.rng.spread(500, STALL_MS_MAX))),
-        )
+        let stall = stalls.then(|| Duration::from_millis(self.rng.spread(500, STALL_MS_MAX)));
+        let slow_key = self.buckets.get(&request.bucket).and_then(|bucket| bucket.slow_key);
+        let delay = (slow_key == Some(request.key.as_str())).then_some(SLOW_KEY_DELAY);
+        (response, stall.or(delay))
     }
 }
 

@@ -19,6 +19,8 @@ use crate::site::Site;
 
 /// Each key is named after what happens to it. A client's put shadows the source permanently, so few keys get one.
 pub(super) const KEYS: [&str; 7] = [AMENDED, FOLDER, "only-read", REMOVED, UNLISTED, WRITTEN, WRITTEN_LATE];
+/// The source gets this key only just before the last verification. It sorts first, and no client uses it.
+pub(super) const ADDED_LATE: &str = "added-late";
 pub(super) const AMENDED: &str = "amended";
 /// The source keeps only a null version of this key, whatever the versioning, as MinIO does for folder objects.
 pub(super) const FOLDER: &str = "folder";

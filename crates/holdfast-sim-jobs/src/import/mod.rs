@@ -5,6 +5,7 @@
 mod bucket_import;
 mod bursts;
 mod clients;
+mod filler;
 mod history;
 mod operator;
 mod oracle;
@@ -35,10 +36,11 @@ use crate::objects::{bucket, operator, read};
 use crate::simulation::Simulation;
 use crate::site::{Site, SiteOptions, WriteStalls};
 use crate::wan::WanLink;
-use bucket_import::{BucketImport, KEYS};
+use bucket_import::{ADDED_LATE, BucketImport, KEYS};
 use bursts::BurstyLink;
+use filler::PAGE_FILLED;
 use history::local_id;
-use operator::REMOTE;
+use operator::{ORDERED_DURING_PASS, REMOTE};
 use oracle::{Stage, require};
 use source::{LONG_STALLS_MS, SourceWriter};
 
@@ -56,6 +58,8 @@ pub const CASES: &[&str] = &[
     "collected a tombstone",
     "finished before the nodes had settled",
     "compared a copy with the source",
+    ORDERED_DURING_PASS,
+    PAGE_FILLED,
 ];
 
 pub const PLANTED: &[(Planted, u64)] = &[
@@ -66,14 +70,14 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::RemovalUnmarked, 4),
     (Planted::ImportNotFenced, 7),
     (Planted::HintTakesCopy, 0),
-    (Planted::LastPassAsksQuorum, 1),
+    (Planted::LastPassAsksQuorum, 0),
     (Planted::CopyGetsNewId, 0),
     (Planted::CopyBelieved, 0),
     (Planted::RemovalUntold, 0),
     (Planted::RemovalBeforeCopy, 0),
     (Planted::ListingBelieved, 4),
     (Planted::CopyReplacesLockedNull, 4),
-    (Planted::ChangedAttributesSkipped, 5),
+    (Planted::ChangedAttributesSkipped, 11),
 ];
 
 /// An import must be finished this long after the last fault.
@@ -124,6 +128,10 @@ pub async fn run(sim: Simulation) {
     for import in imports.iter() {
         let source = SourceWriter::fill(import);
         ids.push(import.start_import().await);
+        // The filler would slow down anti-entropy, so only some seeds without outages have it.
+        if sim.options.seed % 12 == 7 && import.versioning == Versioning::Locked {
+            import.fill_first_page().await;
+        }
         let (idle_ms, writes_until_us) = if outlasts_tombstones && import.versioning != Versioning::Locked {
             (TOMBSTONE_LIFE_MS, sim.now_us() + changes_ms * 1_000)
         } else {
@@ -197,7 +205,7 @@ async fn watch_rows(imports: Arc<[BucketImport; 2]>, ids: Vec<BucketId>) {
 
 impl BucketImport {
     /// Changes the source for `changes_ms`, and cuts over `idle_ms` later. The operator may also verify prematurely.
-    async fn migrate(&self, source: SourceWriter<'_>, changes_ms: u64, idle_ms: u64) {
+    async fn migrate(&self, mut source: SourceWriter<'_>, changes_ms: u64, idle_ms: u64) {
         let mut rng = self.sim.rng();
         tokio::join!(source.write_until(self.sim.now_us() + changes_ms * 1_000), async {
             for _ in 0..rng.below(3) {
@@ -206,7 +214,7 @@ impl BucketImport {
             }
         });
         self.sim.sleep_ms(idle_ms).await;
-        self.cut_over().await;
+        self.cut_over(source).await;
     }
 
     /// Checks a row that a node has written or erased. `stage` was sampled before the change.
@@ -235,6 +243,9 @@ impl BucketImport {
         }
         let listed = self.list().await;
         let mut is_answered = listed.is_some();
+        if self.history(ADDED_LATE, |history| !history.source.is_empty()) {
+            is_answered &= self.read(ADDED_LATE).await;
+        }
         for key in KEYS {
             is_answered &= self.read(key).await;
             let ids = self.history(key, |history| {

@@ -1,15 +1,17 @@
 //! The operator, who begins, verifies and finishes an import as `holdfast import` does.
 
 use holdfast_core::types::ids::BucketId;
-use holdfast_objects::features::imports::{self, ImportChange, ImportPhase};
+use holdfast_objects::features::imports::{self, ImportChange, ImportPhase, ImportReport};
 use holdfast_objects::features::remotes::BucketSource;
 
-use super::bucket_import::BucketImport;
+use super::bucket_import::{ADDED_LATE, BucketImport, KEYS};
 use super::history::local_id;
 use super::oracle::Stage;
+use super::source::SourceWriter;
 use crate::objects::{bucket, operator, root};
 
 pub(super) const REMOTE: &str = "source";
+pub(super) const ORDERED_DURING_PASS: &str = "ordered a verification in the middle of a pass";
 
 impl BucketImport {
     pub(super) async fn start_import(&self) -> BucketId {
@@ -57,22 +59,43 @@ impl BucketImport {
         matches!(ordered, Ok(Ok(())))
     }
 
-    /// Verifies and finishes the import. Nothing may write to the source any more.
-    pub(super) async fn cut_over(&self) {
+    async fn report(&self) -> Option<ImportReport> {
+        let all = self.site.call(self.site.random_node(), |backend| async move {
+            imports::all(&backend, operator()).await
+        });
+        let all = all.await.ok()?.ok()?;
+        all.into_iter().find(|report| report.bucket == self.name)
+    }
+
+    /// Holds up a pass at a slow key, adds an earlier key at the source, and orders another verification, which must
+    /// not rely on what that pass has seen. Returns whether the order was acknowledged.
+    async fn verify_during_pass(&self, source: &mut SourceWriter<'_>) -> bool {
+        let set_slow_key = |key| self.store.with_bucket(self.name, |bucket| bucket.slow_key = key);
+        set_slow_key(Some(*self.sim.rng().pick(&KEYS[1..])));
+        let is_under_way = || async {
+            let progress = self.report().await.map(|report| report.progress);
+            progress.is_some_and(|it| (1..it.total.unwrap_or_default().versions).contains(&it.done.versions))
+        };
+        if self.sim.wait_until(12_000, is_under_way).await {
+            self.sim.cover(ORDERED_DURING_PASS);
+        }
+        source.change(ADDED_LATE);
+        let is_ordered = self.order_verification().await;
+        set_slow_key(None);
+        is_ordered
+    }
+
+    /// Verifies and finishes the import. Nothing writes to the source after the last order to verify.
+    pub(super) async fn cut_over(&self, mut source: SourceWriter<'_>) {
         let (name, mut is_ordered, mut rng) = (self.name, false, self.sim.rng());
+        let mut has_late_writer = rng.per_mille(600);
         loop {
             if !is_ordered && self.stage() == Stage::Running && rng.per_mille(500) {
                 self.inject_stray_copy().await;
             }
             is_ordered = is_ordered || self.order_verification().await;
             self.sim.sleep_ms(if is_ordered { 500 } else { 2_000 }).await;
-            let all = self.site.call(self.site.random_node(), |backend| async move {
-                imports::all(&backend, operator()).await
-            });
-            let Ok(Ok(all)) = all.await else { continue };
-            let Some(report) = all.into_iter().find(|report| report.bucket == name) else {
-                continue;
-            };
+            let Some(report) = self.report().await else { continue };
             let (progress, problems) = (&report.progress, &report.progress.last.problems);
             self.trace(
                 "",
@@ -89,6 +112,10 @@ impl BucketImport {
                         .iter()
                         .for_each(|(key, why)| self.leave_out_if_locked(key, why));
                     is_ordered = false;
+                }
+                ImportPhase::Verified if has_late_writer => {
+                    has_late_writer = false;
+                    is_ordered = self.verify_during_pass(&mut source).await;
                 }
                 ImportPhase::Verified | ImportPhase::Finished => {
                     *self.stage.lock() = Stage::Ending;

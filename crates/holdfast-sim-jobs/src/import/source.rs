@@ -48,7 +48,7 @@ impl<'a> SourceWriter<'a> {
         writer
     }
 
-    pub(super) async fn write_until(mut self, end_us: u64) {
+    pub(super) async fn write_until(&mut self, end_us: u64) {
         let (sim, pause_max_ms) = (&self.import.sim, *self.rng.pick(&[400, 1_200]));
         while sim.now_us() < end_us {
             let awake_us = sim.now_us();
@@ -90,7 +90,7 @@ impl<'a> SourceWriter<'a> {
         import.trace(UNLISTED, format_args!("the source lists it: {}", !is_unlisted));
     }
 
-    fn change(&mut self, key: &str) {
+    pub(super) fn change(&mut self, key: &str) {
         let import = self.import;
         let state = import.store.with_bucket(import.name, |bucket| {
             self.change_in(bucket, key);
