@@ -3,6 +3,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use holdfast_core::node::EndCause;
+
 use crate::checkers::membership::DEAD_WITHIN_US;
 use crate::checkers::{Promise, Violation};
 use crate::converged::has_uneven_tombstone;
@@ -44,6 +46,9 @@ const CONVERGING_US_MAX: u64 = 180_000_000;
 /// Additional time after a clock has jumped. Its node may consider a tombstone old enough to be
 /// removed, and then waits for five message lives.
 const AT_THE_GATE_US: u64 = 320_000_000;
+/// Time for a collection of new garbage to reach its gate, and for a member to restart before the gate opens.
+const GATE_BEGUN_US: u64 = 10_000_000;
+const RESTART_US: u64 = 500_000;
 /// Additional time for bit rot to be repaired: a scrub, then a comparison with every other member.
 const SCRUBBING_US: u64 = 400_000_000;
 /// Additional time for garbage to be removed, if waits are short: a sweep, and twice the
@@ -188,6 +193,7 @@ impl Run {
         self.wait("settle", SETTLING_US);
         self.world.check_all_up(&mut self.monitor);
         self.workloads.each(|clients| clients.probe_writes(&mut self.world));
+        self.restart_at_gate();
         self.until_silent("become silent", within_us);
         self.converge_and_read(within_us);
         if self.is_over() {
@@ -218,6 +224,24 @@ impl Run {
             self.world.check_budget_recovered(&mut self.monitor);
         }
         self.write_once_more();
+    }
+
+    /// Restarts a member while a collection waits at its gate (rule G1). Earlier restarts leave hints, which shut the
+    /// gate anyway. Most seeds omit this, because a restart also hides what is stuck in the member's memory.
+    fn restart_at_gate(&mut self) {
+        if !self.plan.forgets() || self.plan.is_calm() || !self.seed.is_multiple_of(3) {
+            return;
+        }
+        let since_us = self.world.now_us;
+        self.until("answer the probes", FINISHING_US_MAX, |run| {
+            run.workloads.all(|clients| clients.has_probed())
+        });
+        self.wait("await a gate", GATE_BEGUN_US);
+        if let Some(member) = self.world.member_at_gate(since_us) {
+            self.world
+                .stop(&mut self.monitor, member, EndCause::Operator, RESTART_US);
+            self.wait("return to the gate", SETTLING_US);
+        }
     }
 
     /// Ends the faults. Just before, or else as soon as a node says that the cluster can lose something, it loses that.

@@ -171,7 +171,7 @@ pub enum Promise {
     JudgedVersionsSpread,
     /// A member tells a collector of every part that its siblings, uploads and proposals name (rule D10).
     NamesReported,
-    /// No tombstone is erased unless all members were without hints of its partition for a whole gate (rule G1).
+    /// No garbage is deleted unless all members ran without hints of its partition for a whole gate (rule G1).
     GateHeld,
     /// A get without a quorum of homes answers only if witnesses vouch for the silent homes (rule Q6).
     AbsenceProven,

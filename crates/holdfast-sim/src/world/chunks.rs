@@ -43,6 +43,7 @@ impl World {
         }
         self.members[member].disk.stamp = Some(stamp);
         self.check_new_pieces(monitor, member);
+        self.check_worklists(monitor, member);
         self.count_piece_work(monitor, member);
     }
 
@@ -145,11 +146,12 @@ impl World {
     }
 
     pub(super) fn chunk_done(&mut self, monitor: &mut Monitor, member: usize, incarnation: u32, token: ChunkToken) {
-        let of = &mut self.members[member];
-        if of.incarnation != incarnation {
+        if self.members[member].incarnation != incarnation || self.stall_listed_write(monitor, member, token) {
             return;
         }
-        let fails = self.rng.per_mille(of.chunk_errors);
+        let fails_handoff = self.fails_handoff(monitor, member, token);
+        let of = &mut self.members[member];
+        let fails = self.rng.per_mille(of.chunk_errors) || fails_handoff;
         monitor.coverage.add(Situation::ChunkOperationsFailed, fails.into());
         let fault = if fails || of.refuses_writes {
             ChunkFault::Io
@@ -165,6 +167,7 @@ impl World {
                 self.feed(monitor, member, Input::PieceRead(token, Err(ReadError::Io)));
             }
             Some(StoreEvent::ChunkWritten(token, result)) => {
+                of.disk.worklists.end_write(token, result.is_ok());
                 self.feed(monitor, member, Input::ChunkWritten(token, result));
                 self.check_chunk_sums(monitor, member);
             }

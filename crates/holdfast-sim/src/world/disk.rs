@@ -15,6 +15,7 @@ use holdfast_core::wire::format::hint::{decode_owed, row_in_hint};
 use holdfast_core::wire::format::rows::{decode_manifest, decode_part};
 use holdfast_store::MemoryStore;
 
+use super::worklists::WorklistLog;
 use crate::checkers::judged::{RoundKey, VersionRows, version_rows};
 use crate::checkers::loaded::ReadWatch;
 use crate::checkers::votes::VoteChange;
@@ -51,6 +52,7 @@ pub struct RecordingDisk {
     pub(super) removed: BTreeSet<(Partition, ChunkId)>,
     /// The keys of all hints for chunks that it has had.
     hinted: BTreeSet<Vec<u8>>,
+    pub(super) worklists: WorklistLog,
 }
 
 impl RecordingDisk {
@@ -61,6 +63,7 @@ impl RecordingDisk {
         *self = Self {
             store,
             hinted,
+            worklists: std::mem::take(&mut self.worklists),
             ..Self::default()
         };
         let has_rotten_piece = self.store.pieces().any(|piece| !self.store.has_piece(piece.id()));
@@ -169,7 +172,7 @@ pub(super) fn names_chunk(key: &[u8], id: ChunkId) -> bool {
         .is_some_and(|rest| rest.ends_with(&id.part.0.to_be_bytes()))
 }
 
-fn settled_homes(before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<NodeId> {
+pub(super) fn settled_homes(before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<NodeId> {
     let owed = |row: Option<&[u8]>| row.and_then(|row| decode_owed(row).ok()).unwrap_or_default();
     let still = owed(after);
     owed(before).into_iter().filter(|home| !still.contains(home)).collect()
@@ -213,6 +216,7 @@ impl Storage for RecordingDisk {
                 }
                 self.new_votes.extend(vote);
             }
+            self.worklists.note_row(&self.store, *space, key, value.as_deref());
             if *space == Space::ChunkHints {
                 self.hinted.insert(key.clone());
             }
@@ -267,12 +271,14 @@ impl Storage for RecordingDisk {
             checksums: PieceChecksums::default(),
             bytes: body.clone(),
         };
+        self.worklists.note_write(token, &header);
         self.new_pieces.push((header.id, copy));
         self.store.write_chunk(token, header, body);
     }
 
     fn write_piece(&mut self, token: ChunkToken, header: ChunkHeader, body: PieceBody) {
         self.chunk_operations.push(token);
+        self.worklists.note_write(token, &header);
         self.new_pieces.push((header.id, body.clone()));
         self.store.write_piece(token, header, body);
     }
@@ -289,6 +295,7 @@ impl Storage for RecordingDisk {
 
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {
         self.begin_removal(token, &chunks);
+        self.worklists.note_removal(&chunks);
         self.removals.push(chunks.clone());
         self.store.remove_chunks(token, chunks);
     }

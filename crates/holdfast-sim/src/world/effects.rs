@@ -290,6 +290,7 @@ impl World {
         self.watch_comparisons(monitor, from, to, &envelope.message);
         self.note_offers(from, to, &envelope.message);
         self.refuse_range(monitor, to, &mut envelope.message);
+        self.feign_hints(monitor, from, &mut envelope.message);
         self.check_rules_of_message(monitor, from, to, &envelope);
         self.check_evidence(monitor, from, to, &envelope.message);
         self.check_listing_reply(monitor, from, to, &envelope.message);

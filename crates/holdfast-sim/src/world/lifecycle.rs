@@ -19,6 +19,8 @@ const STILL_US_MAX: u64 = 2_000_000;
 const DEAD_WAIT_SHORT_MS: u64 = 2_000;
 /// Parts and tombstones in one collection. Few, so that several collections wait at the gate at once.
 const COLLECTION_PARTS_FEW: usize = 3;
+/// In half of the seeds a collection spans several partitions instead, of which hints may block only some.
+const COLLECTION_PARTS_MANY: usize = 40;
 /// Lives that a record may name before old ones are forgotten. Few, so that a run gets there.
 pub(super) const LIVES_KEPT_FEW: usize = 4;
 
@@ -62,7 +64,11 @@ impl World {
             },
             // A full disk must not begin a collection in a run whose gates would outlast it.
             dead_wait_min_ms: if self.plan.forgets() { 0 } else { DEAD_WAIT_MS },
-            collection_parts_max: COLLECTION_PARTS_FEW,
+            collection_parts_max: if self.plan.seed % 8 < 4 {
+                COLLECTION_PARTS_FEW
+            } else {
+                COLLECTION_PARTS_MANY
+            },
             probes_hints: self.plan.seed.is_multiple_of(2),
             lives_kept: LIVES_KEPT_FEW,
             block_bytes: self.plan.block_bytes(),

@@ -43,6 +43,7 @@ mod rot;
 mod rules;
 mod situations;
 mod wide_area;
+mod worklists;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

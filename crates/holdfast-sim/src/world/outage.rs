@@ -7,6 +7,7 @@
 //! A client can also ask for the smallest outage: one home misses the writes of one key or folder for a moment.
 
 use holdfast_core::types::bucket::Copies;
+use holdfast_core::types::garbage::GcReply;
 use holdfast_core::types::place::Place;
 use holdfast_core::wire::message::{Message, WritePurpose};
 
@@ -23,6 +24,9 @@ const BUSY_US: u64 = 400_000;
 const MISSED_US: u64 = 300_000;
 /// How long a home misses the writes of a folder. The client renews that with each request.
 const FOLDER_MISSED_US: u64 = 3_000_000;
+/// The time between two feigned hints, which is longer than a gate, and for how long they go on after the faults.
+const FEIGNED_EVERY_US: u64 = 40_000_000;
+const FEIGNED_AFTER_FAULTS_US: u64 = 80_000_000;
 
 #[derive(Default)]
 pub(super) struct Outage {
@@ -105,6 +109,30 @@ impl World {
     /// hints and no new ones (rule G1). These are half of the seeds whose collectors do not probe for hints.
     fn loses_handoffs(&self, monitor: &Monitor) -> bool {
         self.plan.forgets() && self.plan.seed % 4 == 1 && !self.plan.is_calm() && !monitor.has_real_jobs
+    }
+
+    /// In a third of the seeds, raises the victim's counters as if hints of every second partition came and went. Real
+    /// hints mostly come in all partitions at once, so they seldom shut only a part of a gate (rule G1).
+    pub(super) fn feign_hints(&mut self, monitor: &Monitor, from: usize, message: &mut Message) {
+        if let Message::GcReply {
+            result: Ok(GcReply::Hints(held)),
+            ..
+        } = message
+            && self.plan.forgets()
+            && self.plan.seed % 3 == 1
+            && from == self.victim()
+            && !monitor.has_real_jobs
+        {
+            let until_us = self.healed_us.map_or(u64::MAX, |at_us| at_us + FEIGNED_AFTER_FAULTS_US);
+            let count = self.now_us.min(until_us) / FEIGNED_EVERY_US;
+            for (partition, _, counter) in held.partitions.iter_mut().filter(|(of, ..)| of.0.is_multiple_of(2)) {
+                // The high bits keep the feigned hints apart from the real ones.
+                *counter += count << 32;
+                self.rules
+                    .gates
+                    .note_feigned_hint(count * FEIGNED_EVERY_US, from, *partition);
+            }
+        }
     }
 
     /// Returns how long the outage lasts. `None`: the last one is not over, and two would leave no quorum.

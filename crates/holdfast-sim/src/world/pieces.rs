@@ -150,6 +150,7 @@ impl World {
             };
             good_since_us.is_some_and(|since_us| since_us.max(of.struck_us) + RECOVERED_US <= asked.arrival_us)
                 && of.has_sound_disk()
+                && of.disk.worklists.disturbed_until_us <= asked.arrival_us
                 && of.adopted_us < asked.arrival_us
                 && of.layout.as_ref().is_some_and(|own| own.stamp() == self.layout.stamp())
         };

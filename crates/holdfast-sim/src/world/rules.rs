@@ -15,6 +15,7 @@ use super::catching_up::Differences;
 use super::chunks::GATE_LIVES;
 use super::handovers::Handover;
 use super::listings::AskedWalks;
+use super::worklists::partition_of_row;
 use super::{Process, World};
 use crate::checkers::Promise;
 use crate::checkers::choices::Choices;
@@ -44,7 +45,7 @@ pub(super) struct RuleEvidence {
     refusals: Vec<Refusals>,
     pub(super) promises: Promises,
     pub(super) questions: Questions,
-    gates: Gates,
+    pub(super) gates: Gates,
     pub(super) repairs: RepairReads,
     pub(super) walks: AskedWalks,
     /// By member and peer.
@@ -85,6 +86,7 @@ impl RuleEvidence {
         self.fills[member] = Fills::default();
         self.handovers[member] = None;
         self.differences.note_start(member);
+        self.gates.note_start(member);
     }
 
     pub(super) fn note_row(&mut self, now_us: u64, member: usize, change: &RowChange) {
@@ -119,6 +121,11 @@ impl World {
                 sighting.observe(self.now_us, node.is_up(*peer));
             }
         }
+    }
+
+    /// The member that has last answered a collector about hints since this time. Its gate is probably still running.
+    pub(crate) fn member_at_gate(&self, since_us: u64) -> Option<usize> {
+        self.rules.gates.last_asked_since(since_us)
     }
 
     pub(super) fn note_synced_votes(&mut self, member: usize, synced: WriteSeq) {
@@ -237,36 +244,38 @@ impl World {
                 result: Ok(GcReply::Hints(held)),
                 ..
             } => {
-                for (place, _) in of
-                    .disk
-                    .store
-                    .rows(Space::Hints)
-                    .filter_map(|(key, _)| Place::parse(key))
-                {
-                    rules.gates.note_hint(now_us, from, place.partition);
+                for space in [Space::Hints, Space::ChunkHints] {
+                    for (key, _) in of.disk.store.rows(space) {
+                        rules.gates.note_hint(now_us, from, partition_of_row(key));
+                    }
                 }
                 let gate_us = GATE_LIVES * self.plan.message_life_ms * 10 * (100 - GATE_DRIFT_PERCENT);
                 let partitions = held.partitions.iter().map(|(partition, ..)| *partition);
                 rules.gates.note_answer(now_us, (to, from), partitions, gate_us);
+                monitor.report(
+                    now_us,
+                    Promise::GateHeld,
+                    rules.gates.check_counters(now_us, from, held),
+                );
             }
-            Message::GcRequest {
-                ask: GcRequest::Tombstones(asked),
+            Message::GcReply {
+                result: Ok(GcReply::Testimony(held, _)),
                 ..
-            } => asked
-                .iter()
-                .for_each(|one| rules.gates.note_question(now_us, from, one)),
+            } => monitor.report(
+                now_us,
+                Promise::GateHeld,
+                rules.gates.check_counters(now_us, from, held),
+            ),
             Message::GcRequest {
-                ask: GcRequest::Erase(erased),
+                ask: ask @ (GcRequest::Erase(_) | GcRequest::Remove(_)),
                 ..
             } if is_current => {
                 let is_other = |member: &usize| *member != from && layout.role(self.ids[*member]).is_some();
                 let others = Vec::from_iter((0..self.ids.len()).filter(is_other));
-                let found = erased
-                    .iter()
-                    .find_map(|one| rules.gates.check_erase(from, one, &others));
                 monitor.coverage.note(Situation::GatesJudged);
-                monitor.report(now_us, Promise::GateHeld, found);
+                monitor.report(now_us, Promise::GateHeld, rules.gates.check_order(from, ask, &others));
             }
+            Message::GcRequest { ask, .. } => rules.gates.note_question(now_us, from, ask),
             _ => {}
         }
     }
