@@ -12,6 +12,7 @@ pub mod current;
 pub mod dots;
 pub mod durable;
 pub mod failed_disks;
+pub mod fan_outs;
 pub mod fills;
 pub mod forgotten;
 pub mod gates;
@@ -54,6 +55,14 @@ pub enum Promise {
     HintsKept,
     /// A blind write covers every write that was acknowledged before it began (rule D4).
     BlindReplaces,
+    /// A home shows its context to a put that has missed a sibling, or that covers earlier attempts (rules D4, D7).
+    SiblingsReported,
+    /// The next fan-out of a put covers the contexts and ticks that homes have reported (rules D4, V3).
+    ReportsCovered,
+    /// A forwarded write names the highest tick granted to any earlier home that has not refused it (rule D7).
+    AttemptsCovered,
+    /// A version keeps its rank once a condition has found it, or at the process that acknowledged it (rules V3, V7).
+    RanksKept,
     /// No read shows what an acknowledged write replaced.
     ReplacedNeverReturns,
     /// A node whose clock is off begins no write that another home can begin (rule S4).

@@ -90,6 +90,13 @@ pub fn check_row(truth: &mut VersionsTruth, coverage: &mut Coverage, change: &Ro
                 return broken(Promise::OneOutcome, write, "was decided twice");
             }
         }
+        let revision = sibling.content.revision;
+        write.is_frozen |= revision.is_found;
+        // Only a copy that an amendment has locked may replace one that a condition has found (rule V2).
+        let was = before.as_ref().and_then(Record::shown).map(|was| was.content.revision);
+        if !revision.is_found && was.is_some_and(|was| was.is_found && was.headers == revision.headers) {
+            return broken(Promise::RanksKept, write, "is no longer marked as found");
+        }
         if write.fate == Fate::Refused {
             return broken(Promise::HonestAnswers, write, "is on a disk");
         }
@@ -170,6 +177,11 @@ fn check_condition(history: &KeyHistory, write: &VersionWrite, span: Span) -> Ve
     };
     let Some(found) = found else { return Ok(()) };
     check_current(history, Some(found), span)?;
+    // A removal or a locked copy wins the merge against the mark (rule V2). A round's own version never rises.
+    let may_beat_mark = |other: &VersionWrite| other.version == found.version && !other.makes_version();
+    if !found.is_frozen && !found.is_round && !found.is_null() && !history.0.iter().any(may_beat_mark) {
+        return broken(Promise::RanksKept, found, "is marked on no disk, and so may still rise");
+    }
     let stays = |write: &VersionWrite| write.makes_version() && !history.may_be_removed(write, span.ended_us);
     let is_rival = |other: &&VersionWrite| {
         other.request != write.request && other.expected == write.expected && other.acked_us().is_some() && stays(other)

@@ -73,6 +73,8 @@ pub struct VersionWrite {
     pub is_abandoned: bool,
     /// Every rank that it has had on any disk.
     pub ranks: BTreeSet<VersionRank>,
+    /// Whether any disk has marked it as found by a condition, which makes its rank final (rule V7).
+    pub is_frozen: bool,
     /// When a strict read first showed it.
     pub shown_us: Option<u64>,
     /// A home has collected its removal.

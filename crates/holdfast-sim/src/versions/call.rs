@@ -62,6 +62,8 @@ pub(super) struct Call {
     /// The attempt in flight.
     pub(super) token: Option<ClientToken>,
     pub(super) may_have_changed: bool,
+    /// The member or gateway that got the last attempt.
+    pub(super) entrance: Option<usize>,
     /// The key and the position of this call in the history, if it writes an object.
     entry: Option<(ObjectKey, usize)>,
 }
@@ -85,6 +87,7 @@ impl Call {
             attempts: 0,
             token: None,
             may_have_changed: false,
+            entrance: None,
             entry: None,
         }
     }
@@ -157,6 +160,7 @@ impl Call {
             fate: Fate::Unknown,
             is_abandoned: false,
             ranks: std::collections::BTreeSet::new(),
+            is_frozen: false,
             shown_us: None,
             is_forgotten: false,
         });

@@ -48,6 +48,8 @@ pub(crate) struct VersionClients {
     /// The numbers of these clients in the world.
     numbers: Range<usize>,
     calls: Vec<Option<Call>>,
+    /// The puts that clients repeat after their present call, through the same node, because the answer was lost.
+    postponed: BTreeMap<usize, Call>,
     /// Calls that the next free client sends.
     planned: Vec<Call>,
     phase: Phase,
@@ -67,6 +69,7 @@ impl VersionClients {
         Self {
             calls: (0..numbers.end).map(|_| None).collect(),
             numbers,
+            postponed: BTreeMap::new(),
             has_uploads: plan.uses(Feature::Uploads),
             closings: Closings::default(),
             planned: buckets.creations(),
@@ -104,8 +107,11 @@ impl VersionClients {
     }
 
     fn send(&mut self, client: usize, world: &mut World, monitor: &mut Monitor) {
+        let mut entrance = None;
         if self.calls[client].is_none() {
-            self.calls[client] = self.next_call(world);
+            let postponed = self.postponed.remove(&client);
+            entrance = postponed.as_ref().and_then(|call| call.entrance);
+            self.calls[client] = postponed.or_else(|| self.next_call(world));
         }
         let Some(call) = self.calls[client].as_mut().filter(|call| call.token.is_none()) else {
             return;
@@ -119,7 +125,9 @@ impl VersionClients {
         }
         call.attempts += 1;
         let gateway = world.gateway_number().filter(|_| self.rng.per_mille(300));
-        let member = gateway.unwrap_or_else(|| *self.rng.pick(&world.entrances()));
+        let entrance = entrance.filter(|member| world.entrances().contains(member)).or(gateway);
+        let member = entrance.unwrap_or_else(|| *self.rng.pick(&world.entrances()));
+        call.entrance = Some(member);
         let request = ClientRequest {
             request: id,
             deadline_ms: 5_000,
@@ -249,7 +257,7 @@ impl Clients for VersionClients {
     }
 
     fn is_idle(&self) -> bool {
-        self.calls.iter().all(Option::is_none)
+        self.calls.iter().all(Option::is_none) && self.postponed.is_empty()
     }
 
     fn has_probed(&self) -> bool {
@@ -305,7 +313,15 @@ impl Clients for VersionClients {
             answer => matches!(answer, Answer::ReadFailed(_)),
         };
         let follow_up = writes::follow_up(&mut self.rng, &call).filter(|_| self.phase == Phase::Working);
+        let may_postpone = self.phase == Phase::Working && !world.is_calm() && !self.postponed.contains_key(&client);
+        let marker = (may_postpone && matches!(answer, Some(Answer::Put(_))))
+            .then(|| writes::lose_answer(&mut self.rng, &mut call, monitor))
+            .flatten();
         let next = match answer {
+            _ if marker.is_some() => {
+                self.postponed.insert(client, call);
+                marker
+            }
             Some(answer) if !has_failed(&answer) => self.answered(call, answer, world, monitor),
             answer => self.failed(call, answer.as_ref(), world.now_us, monitor),
         };

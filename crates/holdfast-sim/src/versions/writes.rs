@@ -136,6 +136,23 @@ pub(super) fn follow_up(rng: &mut Rng, call: &Call) -> Option<Call> {
     }
 }
 
+/// Now and then a client misses the acknowledgement of a plain put, and repeats the put only after a later write, which
+/// must stay on top (rule V3). Returns that later write, a marker.
+pub(super) fn lose_answer(rng: &mut Rng, call: &mut Call, monitor: &mut Monitor) -> Option<Call> {
+    let Request::Put(put) = &call.what else { return None };
+    let is_plain = matches!(put.value, PutValue::Object { .. }) && !put.needs_round();
+    if !is_plain || !put.settings.versioning.is_enabled() || call.attempts > 1 || !rng.per_mille(50) {
+        return None;
+    }
+    let marker = Put {
+        value: PutValue::Deletion,
+        ..put.clone()
+    };
+    call.write(monitor)?.is_abandoned = true;
+    call.may_have_changed = true;
+    Some(Call::new(call.bucket, Request::Put(marker), Task::Write(Vec::new())))
+}
+
 /// A round that reports the version of an earlier attempt must have brought it to a majority (rule C3).
 pub(super) fn check_repetition(answer: &Answer, now_us: u64, monitor: &mut Monitor) {
     // While the homes change, an answer lists two sets of them.

@@ -84,6 +84,7 @@ impl World {
             if let Some(outcome) = put_outcome(&effect)
                 && outcome.coordinator == self.ids[member]
             {
+                self.rules.puts[member].note_answer(outcome);
                 self.note_put_answered(monitor, member, outcome);
             }
             self.check_lack_of_hosts(monitor, member, cause, &effect);
@@ -291,6 +292,7 @@ impl World {
         self.note_offers(from, to, &envelope.message);
         self.refuse_range(monitor, to, &mut envelope.message);
         self.feign_hints(monitor, from, &mut envelope.message);
+        self.check_put_message(monitor, from, to, &envelope);
         self.check_rules_of_message(monitor, from, to, &envelope);
         self.check_evidence(monitor, from, to, &envelope.message);
         self.check_listing_reply(monitor, from, to, &envelope.message);
@@ -309,6 +311,7 @@ impl World {
             || self.is_missed(monitor, to, &envelope.message)
             || self.disturbs_repair(from, &envelope.message)
             || self.is_kept_from_refill(monitor, [from, to], &envelope.message)
+            || self.disturbs_put(monitor, from, to, &envelope)
             || self.disturb_change(monitor, [from, to], &envelope.message)
         {
             self.contacts[from][to].dropped_us = self.now_us;

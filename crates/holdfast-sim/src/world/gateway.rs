@@ -10,6 +10,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::message::{Envelope, Message};
 
+use super::puts::PutsSeen;
 use super::{Event, World};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
@@ -102,6 +103,7 @@ impl World {
         });
         self.disconnect_clients(self.members.len());
         monitor.coverage.note(Situation::GatewayDied);
+        self.rules.puts[self.members.len()] = PutsSeen::default();
         self.start_gateway(incarnation);
     }
 

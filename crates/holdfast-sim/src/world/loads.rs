@@ -56,7 +56,9 @@ impl World {
                 result: Ok(()),
                 homes: self.homes_known_to(member),
             };
-            if !self.load_rng.per_mille(self.plan.cold_loads) {
+            if self.refuses_handed_over_write(monitor, member, cause) {
+                pending.result = Err(ReadError::Overloaded);
+            } else if !self.load_rng.per_mille(self.plan.cold_loads) {
                 self.load_done(monitor, pending);
                 continue;
             }

@@ -34,6 +34,7 @@ mod network;
 mod operator;
 mod outage;
 mod pieces;
+mod puts;
 pub(crate) mod queue;
 mod reach;
 mod reads;
@@ -490,6 +491,7 @@ impl World {
         self.note_chunk_request(monitor, token, &request);
         self.note_sloppy_request(token, &request);
         if self.is_gateway(member) {
+            self.rules.puts[self.members.len()].note_request(&request);
             self.feed_gateway(monitor, GatewayInput::Client(token, request));
         } else if self.members[member].is_up() {
             self.feed(monitor, member, Input::Client(token, request));
@@ -526,6 +528,7 @@ impl World {
             return;
         };
         let cause = Cause::of(&input, node);
+        self.note_put_input(member, &input);
         self.feed_loaded(monitor, member, input, cause, LoadedRows::default(), None);
     }
 }

@@ -15,6 +15,7 @@ use super::catching_up::Differences;
 use super::chunks::GATE_LIVES;
 use super::handovers::Handover;
 use super::listings::AskedWalks;
+use super::puts::PutsSeen;
 use super::worklists::partition_of_row;
 use super::{Process, World};
 use crate::checkers::Promise;
@@ -48,6 +49,8 @@ pub(super) struct RuleEvidence {
     pub(super) gates: Gates,
     pub(super) repairs: RepairReads,
     pub(super) walks: AskedWalks,
+    /// By member, and last for the gateway.
+    pub(super) puts: Vec<PutsSeen>,
     /// By member and peer.
     pub(super) sightings: Vec<Vec<Sighting>>,
     /// By member.
@@ -69,6 +72,7 @@ impl RuleEvidence {
             gates: Gates::default(),
             repairs: RepairReads::default(),
             walks: AskedWalks::default(),
+            puts: (0..=members).map(|_| PutsSeen::default()).collect(),
             sightings: vec![vec![Sighting::default(); members]; members],
             fills: vec![Fills::default(); members],
             handovers: vec![None; members],
@@ -83,6 +87,7 @@ impl RuleEvidence {
         self.sightings[member]
             .iter_mut()
             .for_each(|sighting| sighting.restart(now_us));
+        self.puts[member] = PutsSeen::default();
         self.fills[member] = Fills::default();
         self.handovers[member] = None;
         self.differences.note_start(member);
