@@ -29,6 +29,8 @@ pub enum Exemption {
     NoSoundStandIn,
     /// `ReadsCurrent`, exception 3: a member that may have had the third copy has lost data.
     ThirdCopyLost,
+    /// `BudgetHolds`: a record's hint was lost with its stand-in, and its homes have not had the time to compare (rule T1).
+    HintLostWithStandIn,
     /// `ReadsCurrent`: the disks of a single machine serve without a witness (rule Q6).
     SingleMachineServes,
     /// `HomesFirst`: gossip has not yet noticed the end of a fault between the reader and this home (rule F3).

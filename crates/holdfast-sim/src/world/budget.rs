@@ -11,6 +11,7 @@ use super::World;
 use crate::checkers::budget::{MachineSet, owed_when_repaired};
 use crate::checkers::{Promise, hosts, pieces};
 use crate::coverage::Situation;
+use crate::exemptions::Exemption;
 use crate::factors::Feature;
 use crate::monitor::Monitor;
 
@@ -110,7 +111,15 @@ impl World {
         let mut further = self.losses_of(budget.durable_disks, budget.hosts).concat();
         further.extend(self.promised_zones(reader, budget));
         let losses = Vec::from_iter(further.into_iter().map(|further| further.union(lost)));
-        let found = hosts::check_losses(&monitor.truth, &losses).or_else(|| {
+        let found = hosts::check_losses(&monitor.truth, &losses).and_then(|_| {
+            let mut covered = losses.clone();
+            covered.retain(|loss| !self.takes_rest_of_lost_hint(*loss));
+            let found = hosts::check_losses(&monitor.truth, &covered);
+            let exemptions = &mut monitor.coverage.exemptions;
+            exemptions.grant_if(found.is_none(), Exemption::HintLostWithStandIn);
+            found
+        });
+        let found = found.or_else(|| {
             let mut kept = monitor.chunks.by_id.values().filter(|chunk| chunk.is_kept());
             kept.find_map(|chunk| pieces::check_losses(chunk, &self.pieces_on(chunk, |_| true), &losses))
         });

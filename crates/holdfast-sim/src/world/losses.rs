@@ -6,6 +6,7 @@
 use holdfast_core::layout::MemberRole;
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{NodeId, Partition, RequestId, SYSTEM_BUCKET, VersionId};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::place::Place;
@@ -174,21 +175,18 @@ impl World {
 
     /// Whether only these disks hold a record whose hint was lost with its stand-in. The budget does not cover that record
     /// until its homes have compared (rule T1), for which they have one lap after the faults.
-    fn takes_rest_of_lost_hint(&mut self, disks: MachineSet) -> bool {
-        let mut rows = std::mem::take(&mut self.lost_hints);
-        let holders = |row: &[u8], space: Space| {
-            let holds = |member: &usize| self.members[*member].disk.store.rows(space).any(|(own, _)| own == row);
+    pub(super) fn takes_rest_of_lost_hint(&self, disks: MachineSet) -> bool {
+        let holders = |(row, lost): &(Vec<u8>, Context), space: Space| {
+            let context_on = |member: usize| self.members[member].disk.context_of(space, row);
+            let holds = |member: &usize| context_on(*member).is_some_and(|context| context.includes(lost));
             MachineSet::from_iter(self.unremoved().iter().filter(holds))
         };
         let lap_us = self.members.len() as u64 * COMPARE_EVERY_SHORT_MS * 1_000;
         let is_overdue = self.healed_us.is_some_and(|healed_us| healed_us + lap_us < self.now_us);
-        rows.retain(|row| !is_overdue && holders(row, Space::Rows).iter().count() < 2);
-        let mut rests = rows
-            .iter()
+        let mut rests = (self.lost_hints.iter())
+            .filter(|row| !is_overdue && holders(row, Space::Rows).iter().count() < 2)
             .map(|row| holders(row, Space::Rows).union(holders(row, Space::Hints)));
-        let takes_rest = rests.any(|rest| rest != MachineSet::default() && disks.includes(rest));
-        self.lost_hints = rows;
-        takes_rest
+        rests.any(|rest| rest != MachineSet::default() && disks.includes(rest))
     }
 
     fn destroy(&mut self, monitor: &mut Monitor, disks: MachineSet, restarts_others: bool) {

@@ -98,8 +98,9 @@ impl World {
         let pieces = store.pieces().map(|piece| piece.id());
         let revived = pieces.filter(|id| of.disk.stored((id.partition, id.chunk)).is_none());
         monitor.chunks.revived_parts.extend(revived.map(|id| id.chunk.part));
-        self.lost_hints
-            .extend(of.disk.store.rows(Space::Hints).map(|(row, _)| row.to_vec()));
+        let with_context = |row: &[u8]| Some((row.to_vec(), of.disk.context_of(Space::Hints, row)?));
+        let hints = of.disk.store.rows(Space::Hints);
+        self.lost_hints.extend(hints.filter_map(|(row, _)| with_context(row)));
         of.disk.replace_store(store);
         of.is_disk_lost = true;
         // The runtime keeps the newest layout apart from the store, but may lose that, too.

@@ -52,6 +52,7 @@ use std::sync::Arc;
 use holdfast_core::gateway::GatewayInput;
 use holdfast_core::layout::{Budget, Layout, LayoutStamp};
 use holdfast_core::node::Input;
+use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{ChunkId, ClusterId, NodeId, Partition};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::ClientToken;
@@ -192,8 +193,8 @@ pub struct World {
     aimed_damage: Option<Box<damaged_files::PlannedDamage>>,
     /// When a table of the victim was last damaged.
     table_damaged_us: Option<u64>,
-    /// The rows for which a disk held a hint when it was lost, until two disks hold them as homes.
-    lost_hints: Vec<Vec<u8>>,
+    /// The rows for which a disk held a hint when it was lost, each with the context of that hint.
+    lost_hints: Vec<(Vec<u8>, Context)>,
     /// Two disks that have died together, until the operator has replaced them.
     dead_disks: Option<[NodeId; 2]>,
     last_budget: Option<Budget>,
