@@ -80,8 +80,8 @@ pub(crate) struct AntiEntropy {
     turns: ComparisonTurns,
     /// When the other members are asked for damaged registry rows again, in monotonic microseconds.
     next_registry_repair_us: Option<u64>,
-    /// The keys that are being repaired, so that a popular stale key is repaired only once.
-    repairing: BTreeSet<Place>,
+    /// The keys that are being repaired, and since when, so that a popular stale key is repaired only once.
+    repairing: BTreeMap<Place, u64>,
     /// The keys of the rows of uploads and parts that are being repaired.
     repairing_uploads: BTreeSet<Vec<u8>>,
     /// Members whose last comparison was not reported to them, because of undelivered hints or strays, or an I/O error (rule E8).

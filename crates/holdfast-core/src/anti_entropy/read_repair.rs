@@ -69,9 +69,11 @@ impl ReadRepairOp {
             return false;
         }
         // Skip keys of unknown buckets: with a guessed N, the repair could miss homes, or write to a non-home.
-        if step.buckets().may_have_forgotten(place.bucket) || !step.anti_entropy.repairing.insert(place.clone()) {
+        if step.buckets().may_have_forgotten(place.bucket) || step.is_being_repaired(place) {
             return false;
         }
+        let now_us = step.now().mono_us;
+        step.anti_entropy.repairing.insert(place.clone(), now_us);
         let op = Self {
             id: step.new_op(),
             place: place.clone(),
@@ -250,14 +252,14 @@ pub(super) fn other_homes(step: &AntiEntropyStep<'_>, place: &Place, n: u8) -> V
 
 impl AntiEntropyStep<'_> {
     pub(crate) fn is_being_repaired(&self, place: &Place) -> bool {
-        self.anti_entropy.repairing.contains(place)
+        self.anti_entropy.repairing.contains_key(place)
     }
 
     /// Begins a read repair of a key, and makes a running repair on demand wait for it.
     pub(crate) fn repair_tracked(&mut self, place: &Place) {
         self.anti_entropy.repair.track_key(place);
         let n = self.buckets().n_of(place.bucket);
-        if !ReadRepairOp::spawn(self, place, n) && !self.anti_entropy.repairing.contains(place) {
+        if !ReadRepairOp::spawn(self, place, n) && !self.is_being_repaired(place) {
             self.anti_entropy
                 .repair
                 .key_repair_ended(place, KeyRepairOutcome::Failed);

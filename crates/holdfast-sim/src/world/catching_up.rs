@@ -26,8 +26,6 @@ use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::observation::RowChange;
 
-/// A repair that began this recently may still run. A comparison then relies on it, although it has read older copies.
-const REPAIR_US_MAX: u64 = 30_000_000;
 /// Comparisons count for a refill after this many message lives (rule S2).
 const LIVES_TO_WAIT: u64 = 3;
 /// A refill is hindered for this long after its comparisons have begun to count, which is time for two with each peer.
@@ -57,15 +55,12 @@ struct Difference {
 pub(super) struct Differences {
     /// By member, goal and peer: what differed before their first comparison, and in which layout.
     open: BTreeMap<(usize, Goal, usize), (LayoutStamp, Vec<Difference>)>,
-    /// When each member last began to repair a key.
-    repairs_us: BTreeMap<(usize, Place), u64>,
 }
 
 impl Differences {
     /// A member's new process begins anew. Its peers may still count earlier comparisons, so they are not judged.
     pub(super) fn note_start(&mut self, member: usize) {
         self.open.retain(|(of, ..), _| *of != member);
-        self.repairs_us.retain(|(of, _), _| *of != member);
         let of_peers = self.open.iter_mut().filter(|((.., peer), _)| *peer == member);
         of_peers.for_each(|(_, (_, rows))| rows.clear());
     }
@@ -159,12 +154,8 @@ impl World {
             Goal::CatchUp => self.held_by(member, peer, Space::Rows),
             Goal::Refill => self.held_by(peer, member, Space::Uploads),
         };
-        let may_be_in_repair = |row: &Difference| {
-            let begun_us = Place::parse(&row.key).and_then(|(place, _)| known.repairs_us.get(&(member, place)));
-            goal == Goal::CatchUp && begun_us.is_some_and(|begun_us| self.now_us < begun_us + REPAIR_US_MAX)
-        };
         let rows = self.held_by(peer, member, Space::Rows).chain(further);
-        let rows = Vec::from_iter(rows.filter(|row| self.differs(pair, row) && !may_be_in_repair(row)));
+        let rows = Vec::from_iter(rows.filter(|row| self.differs(pair, row)));
         self.rules.differences.open.insert(pair, (stamp, rows));
     }
 
@@ -201,9 +192,6 @@ impl World {
                     self.note_differences((from, Goal::Refill, to), stamp);
                 }
             }
-            Message::Read {
-                place, to_merge: true, ..
-            } => _ = (self.rules.differences.repairs_us).insert((from, place.clone()), self.now_us),
             // A refill asks for all acceptor states once it has the peer's rows. In a joint layout, a fill does so too.
             Message::Round { ask, .. }
                 if is_filling
