@@ -16,8 +16,9 @@ use crate::types::ids::RequestId;
 use crate::types::place::Place;
 use crate::types::storage::Space;
 use crate::wire::load::Load;
+use crate::wire::message::Message;
 use crate::wire::operation::Progress;
-use crate::wire::request::{Put, PutValue, UploadInfo, UploadState, WriteFault};
+use crate::wire::request::{Put, PutValue, UploadInfo, UploadState, WantedBodies, WriteFault};
 
 impl UploadOp {
     /// The write that completes the upload, or `None` if this operation is not a completion.
@@ -119,6 +120,10 @@ impl UploadOp {
         Progress::Until(step.now().after_ms(RECHECK_MS).min(self.deadline_us))
     }
 
+    pub(super) const fn awaits_repair(&self) -> bool {
+        self.was_completed && self.object.is_none()
+    }
+
     pub(super) fn recheck_completion(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let place = self.completed_place(step);
         if step.anti_entropy_mut().is_being_repaired(&place) {
@@ -128,12 +133,36 @@ impl UploadOp {
             return suspended;
         }
         let request = RequestId(self.upload.0);
-        let own = step.rows().read_copy(&place);
-        let is_there = own.is_ok_and(|copy| copy.is_some_and(|copy| copy.record.find_request(request).is_some()));
+        let own = step.rows().read_copy(&place).ok().flatten().map(|copy| copy.record);
+        let own = own.filter(|record| record.find_request(request).is_some());
         let needs_round = self.settings.strict || matches!(self.goal, Goal::Complete { condition: Some(_), .. });
         match self.info() {
-            Some(info) if is_there || needs_round => self.complete(step, info),
+            Some(info) if needs_round => self.complete(step, info),
+            // The repair may have missed the homes that have replaced the object, so R homes must confirm the own copy.
+            Some(_) if own.is_some() => {
+                self.object = own;
+                self.ask_anew(step)
+            }
             _ => self.fail(step, WriteFault::NoSuchUpload),
+        }
+    }
+
+    pub(super) fn read_of_object(&self, step: &CoordinatorStep<'_>) -> Message {
+        Message::Read {
+            op: self.id,
+            place: self.completed_place(step),
+            known: None,
+            bodies: WantedBodies::None,
+            to_merge: false,
+            versions: None,
+        }
+    }
+
+    pub(super) fn complete_unless_replaced(&mut self, step: &mut CoordinatorStep<'_>, info: UploadInfo) -> Progress {
+        let request = RequestId(self.upload.0);
+        match self.object.as_ref().and_then(|object| object.find_request(request)) {
+            Some(_) => self.complete(step, info),
+            None => self.fail(step, WriteFault::NoSuchUpload),
         }
     }
 }

@@ -28,11 +28,12 @@ use crate::types::ids::{NodeId, UploadId};
 use crate::types::invariant::invariant;
 use crate::types::place::{Place, after_prefix};
 use crate::types::quorum::{QuorumState, Tally, Vote};
+use crate::types::record::Record;
 use crate::types::storage::Space;
 use crate::wire::LEVEL_OF_0_5;
 use crate::wire::fault::{refused_write, timed_out_read, timed_out_write, unavailable_write, unchanged, unknown};
 use crate::wire::format::rows::{PartRow, decode_part, decode_upload, encode_part};
-use crate::wire::message::{Message, MultipartRange, MultipartRow, OpId, Refusal};
+use crate::wire::message::{Message, MultipartRange, MultipartRow, OpId, ReadResult, Refusal};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 use crate::wire::request::{Answer, ReadFault, Upload, UploadInfo, UploadPart, UploadState, UploadStep, WriteFault};
 
@@ -92,8 +93,10 @@ pub(crate) struct UploadOp {
     content_ms: u64,
     deadline_us: u64,
     answered: bool,
-    /// Whether the upload was completed before, so that a read repair is finding out what became of its object.
+    /// Whether the upload was completed before, so that the operation must find out what became of its object.
     was_completed: bool,
+    /// The merged copies of that object's record. Set once the read repair has ended, and R homes are being read.
+    object: Option<Record>,
     /// The upload's creation time. Set once the homes are being warned that an old upload is completed (rule X1).
     announced_ms: Option<u64>,
 }
@@ -159,6 +162,7 @@ impl UploadOp {
             deadline_us: step.now().after_ms(u64::from(deadline_ms)),
             answered: false,
             was_completed: false,
+            object: None,
             announced_ms: None,
         })
     }
@@ -190,6 +194,7 @@ impl UploadOp {
             deadline_us: step.now().after_ms(EXPIRE_MS),
             answered: false,
             was_completed: false,
+            object: None,
             announced_ms: None,
         }
     }
@@ -202,6 +207,9 @@ impl UploadOp {
     }
 
     fn question(&self, step: &CoordinatorStep<'_>, home: NodeId) -> Message {
+        if self.object.is_some() {
+            return self.read_of_object(step);
+        }
         // Just reread a home before 0.5.0: it takes no completion notice, but frees no chunks without this node.
         if let Some(created_ms) = self
             .announced_ms
@@ -356,6 +364,7 @@ impl UploadOp {
                 self.write(step, alloc::vec![row])
             }
             (_, None) => self.fail(step, WriteFault::NoSuchUpload),
+            (_, Some(info)) if self.object.is_some() => self.complete_unless_replaced(step, info),
             (Goal::Read, Some(_)) if self.cut_at.is_some() => {
                 self.parts_from = self.cut_at.take();
                 self.ask_anew(step)
@@ -483,15 +492,24 @@ impl Operation<CoordinatorLayer> for UploadOp {
         if let Message::GoAheadGrant { up_to, .. } = message {
             self.origin.allow(up_to);
         }
-        if self.was_completed {
+        if self.awaits_repair() {
             return Progress::Until(step.now().after_ms(RECHECK_MS).min(self.deadline_us));
         }
         match message {
             Message::ReadMultipartReply { result: Ok(ranges), .. } => self.add_read(from, ranges),
+            Message::ReadReply { result: Ok(read), .. } => {
+                if let (Some(object), ReadResult::Copy(copy)) = (&mut self.object, read) {
+                    object.merge(&copy.record);
+                }
+                self.tally.set(from, Vote::Yes);
+            }
             Message::WriteMultipartReply { result: Ok(()), .. } | Message::GcReply { result: Ok(_), .. } => {
                 self.tally.set(from, Vote::Yes)
             }
             Message::ReadMultipartReply {
+                result: Err(refusal), ..
+            }
+            | Message::ReadReply {
                 result: Err(refusal), ..
             }
             | Message::GcReply {
@@ -513,7 +531,7 @@ impl Operation<CoordinatorLayer> for UploadOp {
             let (needed, synced) = (self.tally.needed() as u8, self.tally.count(Vote::Yes) as u8);
             return self.fail(step, WriteFault::TimedOut { needed, synced });
         }
-        if self.was_completed {
+        if self.awaits_repair() {
             return self.recheck_completion(step);
         }
         if !self.answered {
@@ -532,11 +550,11 @@ impl Operation<CoordinatorLayer> for UploadOp {
         if step.is_outlived(self.content_ms) {
             return Some(self.fail(step, timed_out_write(&self.tally)));
         }
-        (!self.was_completed).then(|| self.ask_anew(step))
+        (!self.awaits_repair()).then(|| self.ask_anew(step))
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {
-        if self.was_completed {
+        if self.awaits_repair() {
             return Progress::Until(step.now().after_ms(RECHECK_MS).min(self.deadline_us));
         }
         self.tally.set(node, Vote::Down);

@@ -13,7 +13,7 @@ use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::rows::decode_upload;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{
-    Answer, PutValue, Request, Upload, UploadPart, UploadState, UploadStep, WriteChunk,
+    Answer, PutValue, Request, Upload, UploadPart, UploadState, UploadStep, WriteChunk, WriteFault,
 };
 
 use crate::members::MINUTE_MS;
@@ -39,7 +39,7 @@ pub(crate) fn create(cluster: &mut SmallCluster, at: usize, settings: BucketSett
     assert_eq!(cluster.ask(at, upload(settings, step)), Answer::UploadCreated);
 }
 
-pub(crate) fn complete(cluster: &mut SmallCluster, at: usize) {
+fn completion() -> Request {
     let PutValue::Object {
         etag,
         headers,
@@ -56,7 +56,11 @@ pub(crate) fn complete(cluster: &mut SmallCluster, at: usize) {
         manifest,
         condition: None,
     };
-    acknowledged(cluster.ask(at, upload(settings(2), step)));
+    upload(settings(2), step)
+}
+
+pub(crate) fn complete(cluster: &mut SmallCluster, at: usize) {
+    acknowledged(cluster.ask(at, completion()));
 }
 
 fn has_row(cluster: &SmallCluster, at: usize) -> bool {
@@ -76,6 +80,25 @@ fn a_repeated_completion_closes_the_upload_on_its_coordinator() {
         let row = cluster.nodes[c].1.get(Space::Uploads, &place("k").upload_key(UPLOAD));
         let row = decode_upload(row.expect("readable").expect("created")).expect("an upload");
         row.info.state == UploadState::Completed
+    });
+}
+
+/// A home had missed the overwrite of a completed upload's object, and the read repair of a repeated completion reached
+/// no other home. It continued the completion, whose second fan-out replaced the acknowledged overwrite.
+#[test]
+fn a_repeated_completion_on_an_outdated_home_replaces_no_later_write() {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
+        create(cluster, a, settings(2));
+        complete(cluster, a);
+        cluster.isolate(c);
+        must_put(cluster, 1, a, value("later"));
+        cluster.pass_ms(2 * MINUTE_MS);
+        cluster.loses = |_, _, message| matches!(message, Message::Read { to_merge: true, .. });
+        cluster.join(a, c);
+        cluster.join(b, c);
+        let answer = cluster.ask(c, completion());
+        matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::NoSuchUpload)
+            && read(cluster, a, 2) == ["later"]
     });
 }
 
