@@ -26,6 +26,16 @@ const HTTP2_STREAMS_MAX: u32 = 64;
 const HTTP2_STREAM_BYTES_MAX: u32 = 128 * 1024;
 const HTTP2_CONNECTION_BYTES_MAX: u32 = 512 * 1024;
 
+/// A connection with small buffers has half of the HTTP/2 windows. A stream's then equals the protocol's default,
+/// which a client may fill before it has seen our settings.
+const SMALL_HTTP2_DIVISOR: u32 = 2;
+/// hyper's default for the most that an HTTP/1 connection buffers in each direction.
+const HTTP1_BUFFER_BYTES: usize = 408 * 1024;
+/// A small HTTP/1 buffer exceeds the largest head of a request by this much. hyper refuses a buffer that is smaller.
+const SMALL_HTTP1_SPARE_BYTES: usize = 8 * 1024;
+/// The most encrypted bytes that a connection with small buffers keeps for its socket, which is one TLS record.
+const SMALL_TLS_BYTES: usize = 16 * 1024;
+
 /// Interval between HTTP/2 pings, and how long the client may take to answer one.
 const HTTP2_PING_EVERY: Duration = Duration::from_secs(30);
 const HTTP2_PONG_WITHIN: Duration = Duration::from_secs(20);
@@ -51,6 +61,7 @@ pub(super) async fn serve(
         remote,
         proxies,
         permit,
+        has_small_buffers,
         is_shared_port,
         rebalancer,
         hold,
@@ -59,7 +70,12 @@ pub(super) async fn serve(
     let stream = match tls {
         None => ClientSocket::Plain(stream),
         Some(acceptor) => match tokio::time::timeout(limits.handshake_timeout, acceptor.accept(stream)).await {
-            Ok(Ok(stream)) => ClientSocket::Tls(Box::new(stream)),
+            Ok(Ok(mut stream)) => {
+                if has_small_buffers {
+                    stream.get_mut().1.set_buffer_limit(Some(SMALL_TLS_BYTES));
+                }
+                ClientSocket::Tls(Box::new(stream))
+            }
             Ok(Err(error)) => {
                 tracing::debug!(%remote, %error, "TLS handshake failed");
                 return;
@@ -91,8 +107,16 @@ pub(super) async fn serve(
     };
     let io = ClientIo::new(stream, info.continue_first.clone(), info.answers.clone(), permit);
     match protocol {
-        Protocol::S3(app) => serve_s3(TokioIo::new(io), app, info, limits, rebalancer).await,
-        Protocol::Rest(port) => serve_rest(io, port, info, limits, rebalancer).await,
+        Protocol::S3(app) => serve_s3(TokioIo::new(io), app, info, limits, has_small_buffers, rebalancer).await,
+        Protocol::Rest(port) => serve_rest(io, port, info, limits, has_small_buffers, rebalancer).await,
+    }
+}
+
+const fn http1_buffer_bytes(limits: &ApiLimits, has_small_buffers: bool) -> usize {
+    if has_small_buffers {
+        limits.header_bytes_max.saturating_add(SMALL_HTTP1_SPARE_BYTES)
+    } else {
+        HTTP1_BUFFER_BYTES
     }
 }
 
@@ -101,6 +125,7 @@ async fn serve_s3(
     app: Arc<S3App>,
     info: ConnectionInfo,
     limits: ApiLimits,
+    has_small_buffers: bool,
     rebalancer: Option<Rebalancer>,
 ) {
     let (remote, stopping) = (info.remote, info.stopping.clone());
@@ -122,6 +147,7 @@ async fn serve_s3(
     });
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
+        .max_buf_size(http1_buffer_bytes(&limits, has_small_buffers))
         .header_read_timeout(limits.header_timeout)
         .serve_connection(io, service);
     let mut connection = std::pin::pin!(connection);
@@ -142,6 +168,7 @@ async fn serve_rest(
     port: Arc<RestPort>,
     info: ConnectionInfo,
     limits: ApiLimits,
+    has_small_buffers: bool,
     rebalancer: Option<Rebalancer>,
 ) {
     let (remote, stopping) = (info.remote, info.stopping.clone());
@@ -173,7 +200,9 @@ async fn serve_rest(
     builder
         .http1()
         .timer(TokioTimer::new())
+        .max_buf_size(http1_buffer_bytes(&limits, has_small_buffers))
         .header_read_timeout(limits.header_timeout);
+    let divisor = if has_small_buffers { SMALL_HTTP2_DIVISOR } else { 1 };
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -181,9 +210,9 @@ async fn serve_rest(
         .keep_alive_interval(HTTP2_PING_EVERY)
         .keep_alive_timeout(HTTP2_PONG_WITHIN)
         .max_concurrent_streams(HTTP2_STREAMS_MAX)
-        .initial_stream_window_size(HTTP2_STREAM_BYTES_MAX)
-        .initial_connection_window_size(HTTP2_CONNECTION_BYTES_MAX)
-        .max_send_buf_size(HTTP2_STREAM_BYTES_MAX as usize)
+        .initial_stream_window_size(HTTP2_STREAM_BYTES_MAX / divisor)
+        .initial_connection_window_size(HTTP2_CONNECTION_BYTES_MAX / divisor)
+        .max_send_buf_size((HTTP2_STREAM_BYTES_MAX / divisor) as usize)
         .max_header_list_size(u32::try_from(limits.header_bytes_max).unwrap_or(u32::MAX));
     // GOAWAY loses no request, so HTTP/2 clients get it as soon as the shutdown is announced. A client that
     // connects after that may stay until the ports close, or it would reconnect in a loop.

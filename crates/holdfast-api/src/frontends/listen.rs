@@ -6,6 +6,9 @@
 //!
 //! Some permits are reserved. S3 leaves a few to REST, so that operators can reach the node while
 //! clients flood S3. REST leaves more to S3, the node's main purpose.
+//!
+//! Large buffers save CPU, but a crowd of connections cannot all have them. So a connection that finds many others open
+//! gets small ones.
 
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
@@ -35,6 +38,9 @@ const REJECTION_TIMEOUT: Duration = Duration::from_secs(2);
 const PERMITS_PER_REST_PERMIT: usize = 16;
 /// One connection permit in this many is reserved for S3, which gets more than REST as the node's main purpose.
 const PERMITS_PER_S3_PERMIT: usize = 4;
+/// One connection in this many may have large buffers, but at least [`LARGE_BUFFERS_MIN`].
+const PERMITS_PER_LARGE_BUFFER: usize = 16;
+const LARGE_BUFFERS_MIN: usize = 64;
 /// Minimum interval between log lines about failed accepts.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -125,6 +131,12 @@ impl ConnectionLimit {
             Protocol::Rest(..) => Some(Arc::clone(&self.rest_permits).try_acquire_owned().ok()?),
         };
         Some((Arc::clone(&self.permits).try_acquire_owned().ok()?, of_rest))
+    }
+
+    /// Whether so many connections are open that the newest gets small buffers.
+    fn is_crowded(&self) -> bool {
+        let permits = self.limits.connections_max.min(Semaphore::MAX_PERMITS);
+        permits - self.permits.available_permits() > (permits / PERMITS_PER_LARGE_BUFFER).max(LARGE_BUFFERS_MIN)
     }
 
     /// Whether the connection limit is reached, so that [`Self::try_acquire`] would fail.
@@ -322,13 +334,15 @@ async fn accept(
             }
         };
         if let Some(permit) = limit.try_acquire(&protocol) {
-            client_io::tune(&stream);
+            let has_small_buffers = limit.is_crowded();
+            client_io::tune(&stream, limit.limits.send_timeout, has_small_buffers);
             let proxies = proxies.contains(remote.ip()).then(|| proxies.clone());
             let connection = AcceptedConnection {
                 stream,
                 remote,
                 proxies,
                 permit,
+                has_small_buffers,
                 is_shared_port: matches!(socket, Socket::Shared(..)),
                 rebalancer: socket.rebalancer(),
                 hold: limit.hold.clone().filter(|hold| !hold.is_released()),
@@ -361,6 +375,7 @@ pub(super) struct AcceptedConnection {
     /// The trusted proxies, if the connection comes from one of them.
     pub(super) proxies: Option<TrustedProxies>,
     pub(super) permit: ConnectionPermit,
+    pub(super) has_small_buffers: bool,
     pub(super) is_shared_port: bool,
     pub(super) rebalancer: Option<Rebalancer>,
     pub(super) hold: Option<RequestHold>,

@@ -23,6 +23,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::server::TlsStream;
 
 use super::RequestInfo;
+use super::prometheus::count_if_timed_out;
 
 /// A permit for one connection, and for REST a second one from REST's own limit. Dropping releases both.
 pub(crate) type ConnectionPermit = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
@@ -41,6 +42,11 @@ const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(15);
 
+/// The most unsent bytes that the kernel takes for a connection with large buffers, and for one with small buffers.
+/// Without a bound it takes up to 4 MiB for a slow client. Bytes in flight do not count, so distance costs no speed.
+const UNSENT_BYTES_MAX: u32 = 512 << 10;
+const SMALL_UNSENT_BYTES_MAX: u32 = 16 << 10;
+
 const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 
 /// Identifies hyper's own 431 for headers that exceed its buffer, by its status line and its empty body.
@@ -53,12 +59,17 @@ const TOO_LARGE: &[u8] = b"HTTP/1.1 431 Request Header Fields Too Large\r\n\
     <?xml version=\"1.0\" encoding=\"UTF-8\"?><Error><Code>RequestHeaderSectionTooLarge</Code>\
     <Message>Your request header section exceeds the maximum allowed request header section size.</Message></Error>";
 
-/// Sets socket options: no delay for small responses, and detection of dead peers.
-pub(crate) fn tune(stream: &TcpStream) {
+/// Sets socket options: no delay for small responses, a bound on unsent bytes, and detection of dead peers.
+pub(crate) fn tune(stream: &TcpStream, send_timeout: Duration, has_small_buffers: bool) {
     // Errors are ignored, because the socket works without these options.
     let _ = stream.set_nodelay(true);
     let socket = socket2::SockRef::from(stream);
-    let _ = socket.set_tcp_user_timeout(Some(Duration::from_secs(60)));
+    let _ = socket.set_tcp_user_timeout(Some(send_timeout));
+    let _ = socket.set_tcp_notsent_lowat(if has_small_buffers {
+        SMALL_UNSENT_BYTES_MAX
+    } else {
+        UNSENT_BYTES_MAX
+    });
     let keepalive = socket2::TcpKeepalive::new()
         .with_time(KEEPALIVE_AFTER)
         .with_interval(KEEPALIVE_EVERY);
@@ -262,7 +273,7 @@ impl AsyncRead for ClientIo {
         if read.is_err() || buf.filled().len() == before {
             self.peer_ended = true;
         }
-        Poll::Ready(read)
+        Poll::Ready(read.inspect_err(count_if_timed_out))
     }
 }
 
@@ -272,7 +283,9 @@ impl AsyncWrite for ClientIo {
         if self.replaces(buf) {
             return Poll::Ready(Ok(buf.len()));
         }
-        self.inner()?.poll_write(cx, buf)
+        self.inner()?
+            .poll_write(cx, buf)
+            .map(|written| written.inspect_err(count_if_timed_out))
     }
 
     fn poll_write_vectored(
@@ -284,7 +297,8 @@ impl AsyncWrite for ClientIo {
         if bufs.first().is_some_and(|first| self.replaces(first)) {
             return Poll::Ready(Ok(bufs.iter().map(|buf| buf.len()).sum()));
         }
-        self.inner()?.poll_write_vectored(cx, bufs)
+        let written = std::task::ready!(self.inner()?.poll_write_vectored(cx, bufs));
+        Poll::Ready(written.inspect_err(count_if_timed_out))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -293,7 +307,7 @@ impl AsyncWrite for ClientIo {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         std::task::ready!(self.poll_pending(cx))?;
-        std::task::ready!(self.inner()?.poll_flush(cx))?;
+        std::task::ready!(self.inner()?.poll_flush(cx)).inspect_err(count_if_timed_out)?;
         self.responses.flushed();
         Poll::Ready(Ok(()))
     }

@@ -93,6 +93,8 @@ pub struct ApiLimits {
     pub header_timeout: Duration,
     /// How long a client may pause while it sends a body.
     pub body_idle_timeout: Duration,
+    /// How long a client may take no bytes of a response.
+    pub send_timeout: Duration,
     /// How often an event stream checks that its client is still authorized.
     pub recheck_interval: Duration,
     /// How long a TLS handshake may take.
@@ -133,6 +135,7 @@ impl Default for ApiLimits {
             header_timeout: Duration::from_secs(75),
             body_idle_timeout: backend.body_idle_timeout,
             recheck_interval: backend.recheck_interval,
+            send_timeout: Duration::from_secs(60),
             handshake_timeout: Duration::from_secs(10),
             drain_timeout: Duration::from_secs(25),
         }

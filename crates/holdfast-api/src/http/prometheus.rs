@@ -57,6 +57,14 @@ pub(crate) fn install() {
         "holdfast_connections_turned_away_total",
         "Connections refused because there were too many."
     );
+    describe_counter!(
+        "holdfast_connections_timed_out_total",
+        "Connections cut off because the client took no bytes for `--send-timeout-s`."
+    );
+    describe_counter!(
+        "holdfast_download_block_reads_total",
+        "Reads of only 64 KiB by downloads, because memory for bodies was short."
+    );
 }
 
 /// Renders the recorded metrics as a page for Prometheus.
@@ -105,6 +113,13 @@ fn registered(front_end: &'static str, operation: &str, status: u16) -> Meter {
             "status" => status.to_string(),
         ),
         seconds: histogram!("holdfast_request_seconds", "front_end" => front_end, "operation" => operation),
+    }
+}
+
+/// Counts a connection that the kernel has cut off, if `error` says so. A socket reports that only once.
+pub(crate) fn count_if_timed_out(error: &std::io::Error) {
+    if error.kind() == std::io::ErrorKind::TimedOut {
+        counter!("holdfast_connections_timed_out_total").increment(1);
     }
 }
 

@@ -14,6 +14,7 @@ use futures_util::{StreamExt, stream};
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::BodyReader;
 use http_body::{Body, Frame, SizeHint};
+use metrics::counter;
 
 use crate::encryption::blocks::BlockOpener;
 
@@ -44,7 +45,11 @@ impl PlainReader {
             if let Some(plain) = self.opener.as_mut().and_then(|opener| opener.next(&mut self.sealed)) {
                 return Some(plain);
             }
-            match self.stored.next().await? {
+            let read = self.stored.next().await?;
+            if self.stored.reads_blocks() {
+                counter!("holdfast_download_block_reads_total").increment(1);
+            }
+            match read {
                 Ok(sealed) if self.opener.is_some() => self.sealed = sealed,
                 read => return Some(read),
             }

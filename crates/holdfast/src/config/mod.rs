@@ -139,6 +139,8 @@ pub struct ServerConfig {
     pub body_memory_bytes: Option<u64>,
     /// The memory for caches. `None` derives it from the machine's resources.
     pub cache_memory_bytes: Option<u64>,
+    /// How long a client may take no bytes of a response.
+    pub send_timeout: Duration,
     /// How long requests are still accepted after SIGTERM.
     pub shutdown_delay: Duration,
     pub log_format: LogFormat,

@@ -28,6 +28,10 @@ pub const NODE_PORT: u16 = 9002;
 
 /// How long a node accepts requests after SIGTERM by default: half of the 10 s after which `docker stop` kills it.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
+/// The default for how long a client may take no bytes of a response.
+const SEND_TIMEOUT_S: u64 = 60;
+/// A longer timeout is shortened to a week, because the kernel refuses one above 24 days.
+const SEND_TIMEOUT_S_MAX: u64 = 7 * 24 * 3_600;
 
 /// A disk counts as failed if one operation takes longer than this (rule K3).
 const DISK_TIMEOUT_S: u64 = 60;
@@ -132,6 +136,12 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
         connections_max: settings.connections_max.map(|connections| connections.max(1)),
         body_memory_bytes: settings.body_memory.map(|memory| memory.0),
         cache_memory_bytes: settings.cache_memory.map(|memory| memory.0),
+        send_timeout: Duration::from_secs(
+            settings
+                .send_timeout_s
+                .unwrap_or(SEND_TIMEOUT_S)
+                .clamp(1, SEND_TIMEOUT_S_MAX),
+        ),
         shutdown_delay: settings.shutdown_delay_s.map_or(SHUTDOWN_DELAY, Duration::from_secs),
         log_format: settings.log_format.unwrap_or_else(default_log_format),
         log: settings.log.clone().unwrap_or_else(|| "info".to_owned()),

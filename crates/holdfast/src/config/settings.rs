@@ -397,7 +397,7 @@ pub struct NodeSettings {
     #[serde(default, deserialize_with = "duration::deserialize_setting_s")]
     pub scrub_every_s: Option<u64>,
 
-    /// Client connections at a time, on both ports together [default: 4096, or what open files and
+    /// Client connections at a time, on both ports together [default: 16384, or what open files and
     /// memory allow]
     ///
     /// Several directories divide this limit among them, and the two below.
@@ -416,6 +416,17 @@ pub struct NodeSettings {
     /// machine's, 8MiB to 2GiB]
     #[arg(long, env = "HOLDFAST_CACHE_MEMORY", value_name = "SIZE", help_heading = "Limits")]
     pub cache_memory: Option<ByteSize>,
+    /// Seconds for which a client may take no bytes of a response before it is cut off, from 1 to a week
+    /// [default: 60]
+    #[arg(
+        long,
+        env = "HOLDFAST_SEND_TIMEOUT_S",
+        value_name = "SECONDS",
+        help_heading = "Limits"
+    )]
+    #[arg(value_parser = duration::setting_s)]
+    #[serde(default, deserialize_with = "duration::deserialize_setting_s")]
+    pub send_timeout_s: Option<u64>,
     /// Seconds after SIGTERM for which /health/ready answers 503 while requests are still served
     /// [default: 5]
     ///
@@ -528,6 +539,7 @@ impl NodeSettings {
             connections_max: self.connections_max.or(other.connections_max),
             body_memory: self.body_memory.or(other.body_memory),
             cache_memory: self.cache_memory.or(other.cache_memory),
+            send_timeout_s: self.send_timeout_s.or(other.send_timeout_s),
             shutdown_delay_s: self.shutdown_delay_s.or(other.shutdown_delay_s),
             message_life_ms: self.message_life_ms.or(other.message_life_ms),
             commit_within_s: self.commit_within_s.or(other.commit_within_s),

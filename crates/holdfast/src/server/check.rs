@@ -124,6 +124,7 @@ pub fn text(config: &ServerConfig) -> String {
                 .cache_memory_bytes
                 .map_or_else(|| chosen_here(cache_bytes), bytes),
         ),
+        ("send_timeout_s", config.send_timeout.as_secs().to_string()),
         ("shutdown_delay_s", config.shutdown_delay.as_secs().to_string()),
         (
             "admin_token",

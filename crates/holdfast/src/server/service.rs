@@ -122,6 +122,7 @@ pub fn api_config(
         limits: ApiLimits {
             drain_timeout: DRAIN,
             connections_max: limits.connections_max,
+            send_timeout: config.send_timeout,
             ..ApiLimits::default()
         },
         ..ApiConfig::default()

@@ -9,6 +9,9 @@
 //! it waits for its turn for some seconds, and is then refused as overloaded; nothing was read of it.
 //! A body in transit is never refused memory. It continues with what it has, only without reading ahead.
 //!
+//! A download can do without a reservation. It then reads one block at a time, and holds memory only during each read.
+//! The block waits for the client in the connection's buffer, so the number of requests bounds such downloads.
+//!
 //! Uploads and downloads have separate pools, so that slow readers do not stop writes. Small
 //! bodies, which are stored in rows, need no reservation: the number of requests bounds them.
 
@@ -23,6 +26,9 @@ const SHARE_FACTOR: usize = 3;
 /// of large messages (64 MiB), which drops what does not fit.
 const FAR_AHEAD_BYTES_MAX: usize = 48 << 20;
 
+/// Reads of single blocks get the memory for downloads divided by this number.
+const BLOCKS_SHARE: usize = 8;
+
 /// The most that one body reserves before it begins: a chunk, as much parity, and the buffers of its connection.
 const LARGE_BODY_BYTES: usize = 10 << 20;
 
@@ -34,6 +40,9 @@ pub(in crate::cluster) struct BodyMemory {
     pub(in crate::cluster) outgoing: FairPool,
     /// Limits how much of the downloads' memory pool is used to read more than one range ahead.
     pub(in crate::cluster) far_ahead: FairPool,
+    /// The memory pool for reads of single blocks. Its holders wait only for disks, so slow clients cannot exhaust it.
+    /// It is `None` if `outgoing` has the minimum size and can spare nothing.
+    pub(super) blocks: Option<FairPool>,
     /// The disks' recent latency for reads. With `write_pace`, it decides how much memory a body tries to reserve.
     pub(super) read_pace: DiskPace,
     pub(super) write_pace: DiskPace,
@@ -44,12 +53,19 @@ impl BodyMemory {
         self.incoming.is_short_of(LARGE_BODY_BYTES) || self.outgoing.is_short_of(LARGE_BODY_BYTES)
     }
 
+    /// Whether slow downloads should return their reservations, so that faster ones find memory.
+    pub(super) fn should_reclaim_outgoing(&self) -> bool {
+        self.blocks.is_some() && self.outgoing.is_short_of(LARGE_BODY_BYTES)
+    }
+
     /// Splits `bytes_max` evenly between uploads and downloads.
     pub(in crate::cluster) fn new(bytes_max: u64) -> Self {
         let half = usize::try_from((bytes_max / 2).max(BYTES_MIN)).unwrap_or(usize::MAX);
+        let blocks_bytes = Some(half / BLOCKS_SHARE).filter(|bytes| (half - bytes) as u64 >= BYTES_MIN);
         Self {
             incoming: FairPool::new(half, SHARE_FACTOR),
-            outgoing: FairPool::new(half, SHARE_FACTOR),
+            outgoing: FairPool::new(half - blocks_bytes.unwrap_or(0), SHARE_FACTOR),
+            blocks: blocks_bytes.map(|bytes| FairPool::new(bytes, SHARE_FACTOR)),
             read_pace: DiskPace::default(),
             write_pace: DiskPace::default(),
             far_ahead: FairPool::new((half / 4).min(FAR_AHEAD_BYTES_MAX), SHARE_FACTOR),

@@ -80,6 +80,13 @@ impl ChunkRange {
         self.rebuilt(state.stripe, up_to_multiple_of(blocks * BLOCK_BYTES))
     }
 
+    /// The smallest read that wastes nothing. It ends with its block, which is the unit of checksums and of encryption.
+    pub(super) fn block_cut(&self, state: Option<StripeState>) -> Cut {
+        let Range { start, end } = self.range;
+        let range = start..end.min((start + 1).next_multiple_of(BLOCK_BYTES));
+        Self { range, ..*self }.best_cut(state)
+    }
+
     fn rebuilt(&self, stripe: Stripe, length: u32) -> Cut {
         let wanted = self.range.start..self.range.start + length;
         // Rebuilding a range that spans two fragments needs the end of one and the start of the next, so it may read

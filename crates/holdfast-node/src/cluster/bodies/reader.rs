@@ -6,11 +6,14 @@
 //! all that is not cached goes to the core, which can compare this disk with the others (rule Q2). A range that
 //! the members cannot supply is requested once more, from the read-only disks as well (rule R6).
 //!
+//! While memory is short, a download that gets no reservation, or whose client is slow, reads single blocks and nothing
+//! ahead. It reserves memory for whole ranges again once its client keeps up.
+//!
 //! **Invariants:** every byte has passed its checksum. Ranges are read ahead within the stream's window,
 //! each in memory that was reserved for it.
 //!
-//! **Weak**: a few clients that stop reading can hold all of their tenant's memory for far read-ahead. Its
-//! other downloads then read only one range ahead.
+//! **Weak**: a download returns its memory only when its client asks for more. So clients that stop reading can hold
+//! all of their tenant's memory until they are cut off, and its other downloads then read single blocks.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -25,11 +28,11 @@ use holdfast_store::{CachedRead, RANGE_BYTES};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::ClusterClient;
 use crate::cluster::bodies::ranges::{ChunkRange, StripeState, chunk_ranges};
-use crate::cluster::bodies::window::{DiskPace, KEEPS_UP, StreamWindow};
+use crate::cluster::bodies::window::{ClientPace, DiskPace, KEEPS_UP, StreamWindow};
 use crate::cluster::fair_pool::{PoolShare, Tenant};
 use crate::cluster::requests::NO_REQUEST_ID;
 
@@ -48,6 +51,9 @@ const QUEUE_WAIT: Duration = Duration::from_secs(2);
 /// The pauses before a range is asked for again after a refusal for overload. Together they stay far below the 60 s
 /// for which botocore waits for the next bytes.
 const RETRY_PAUSES_MS: [u64; 5] = [50, 200, 800, 2_000, 4_000];
+/// How long a new download waits for memory before it reads single blocks. Those cost more CPU, and fast downloads
+/// return their memory within this time.
+const MEMORY_WAIT: Duration = Duration::from_millis(250);
 /// How many times busy read-only disks are asked for a range. Each attempt takes seconds, in which a disk's store
 /// opens.
 const LAST_RESORT_ATTEMPTS: usize = 3;
@@ -103,6 +109,18 @@ impl Drop for Ahead {
     }
 }
 
+/// Bytes that keep a reservation until the connection has sent them, and with them all earlier bytes.
+struct ChargedBytes {
+    bytes: Bytes,
+    _memory: [Option<PoolShare>; 2],
+}
+
+impl AsRef<[u8]> for ChargedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 /// Reads a range of a body, in smaller ranges.
 pub struct BodyReader {
     client: ClusterClient,
@@ -114,12 +132,15 @@ pub struct BodyReader {
     /// The ranges that are being read ahead. They precede those in `wanted`.
     ahead: VecDeque<Ahead>,
     window: StreamWindow,
+    client_pace: ClientPace,
     /// Whether the local disk was slow, so that the remainder of the body is requested from the core.
     avoids_disk: bool,
     /// Bytes have been returned, so a failure can only cut the response off.
     has_begun: bool,
-    /// Memory for the current range. It is reserved before the body's first range is read.
+    /// Memory for the current range. Without it, the body is read in single blocks.
     memory: Option<PoolShare>,
+    /// Whether the last read was of a single block.
+    reads_blocks: bool,
     /// Additional memory while the current range is rebuilt from fragments.
     rebuild_memory: Option<PoolShare>,
     on_loss: Option<Box<dyn FnOnce(ReadChunk) + Send + Sync>>,
@@ -175,9 +196,11 @@ impl BodyReader {
             ready: None,
             ahead: VecDeque::new(),
             window: StreamWindow::new(AHEAD_BYTES),
+            client_pace: ClientPace::default(),
             avoids_disk: false,
             has_begun: false,
             memory: None,
+            reads_blocks: false,
             rebuild_memory: None,
             on_loss: None,
         }
@@ -188,8 +211,15 @@ impl BodyReader {
         self.on_loss = Some(Box::new(report));
     }
 
+    /// Whether the last bytes were read as a single block, because memory is short.
+    #[must_use]
+    pub const fn reads_blocks(&self) -> bool {
+        self.reads_blocks
+    }
+
     /// The body's next bytes, at most [`RANGE_BYTES`], or `None` at the end. Nothing follows after an error.
     pub async fn next(&mut self) -> Option<Result<Bytes, ReadFault>> {
+        self.client_pace.note_taken();
         let mut result = match self.ready.take() {
             Some(ready) => ready,
             None => self.read_next().await?,
@@ -199,15 +229,71 @@ impl BodyReader {
         {
             self.ready = Some(Ok(bytes.split_off(RANGE_BYTES as usize)));
         }
+        if let (Ok(bytes), false) = (&result, self.is_read()) {
+            self.client_pace.note_given(bytes.len() as u32);
+        }
         Some(result)
+    }
+
+    /// Whether no range remains to be read.
+    fn is_read(&self) -> bool {
+        self.wanted.is_empty() && self.ahead.is_empty()
     }
 
     async fn read_next(&mut self) -> Option<Result<Bytes, ReadFault>> {
         self.rebuild_memory = None;
-        if let Err(fault) = self.reserve_memory().await {
+        let returned = self.adapt_memory().await;
+        self.reads_blocks = self.memory.is_none();
+        let result = if self.reads_blocks {
+            Box::pin(self.read_block()).await?
+        } else {
+            self.read_range().await?
+        };
+        let Ok(bytes) = result else {
             self.wanted.clear();
-            return Some(Err(fault));
+            self.ahead.clear();
+            return Some(result);
+        };
+        let is_read = self.is_read();
+        let memory = [
+            returned.or_else(|| self.memory.take_if(|_| is_read)),
+            self.rebuild_memory.take_if(|_| is_read),
+        ];
+        Some(Ok(match memory {
+            [None, None] => bytes,
+            memory => Bytes::from_owner(ChargedBytes { bytes, _memory: memory }),
+        }))
+    }
+
+    /// Reads up to the end of the next block, in memory that is reserved only for this read.
+    async fn read_block(&mut self) -> Option<Result<Bytes, ReadFault>> {
+        let wanted = self.wanted.front()?;
+        let cut = wanted.block_cut(self.stripe_state(wanted));
+        let read = self.request(wanted, cut.length);
+        let Some(_memory) = self.reserve_block(cut.memory_bytes as usize).await else {
+            return Some(Err(ReadFault::Overloaded));
+        };
+        self.advance(cut.length);
+        let (read, reading) = self.begin(read);
+        // The block is copied, because it may be a slice of a larger buffer, which a slow client would keep alive.
+        let result = self.finish_or_recover(&read, reading).await;
+        Some(result.map(|bytes| Bytes::copy_from_slice(&bytes)))
+    }
+
+    /// Waits for the memory of one block. A download that has begun waits longer, because it can only be cut off.
+    async fn reserve_block(&self, bytes: usize) -> Option<PoolShare> {
+        let pool = self.client.inner.bodies.blocks.as_ref()?;
+        let retries = if self.has_begun { RETRY_PAUSES_MS.len() } else { 0 };
+        for _ in 0..=retries {
+            if let Some(share) = pool.reserve(self.tenant, bytes).await {
+                return Some(share);
+            }
         }
+        None
+    }
+
+    /// Reads the next range, and starts the reads of those that follow it.
+    async fn read_range(&mut self) -> Option<Result<Bytes, ReadFault>> {
         let (read, reading) = match self.ahead.pop_front() {
             Some(mut ahead) => match ahead.reading.take() {
                 Some(reading) => {
@@ -228,42 +314,77 @@ impl BodyReader {
             self.advance(ahead.read.length);
             self.ahead.push_back(ahead);
         }
-        let result = self.finish_or_retry(&read, reading).await;
+        Some(self.finish_or_recover(&read, reading).await)
+    }
+
+    /// Awaits a range, and turns to the read-only disks if the members cannot supply it.
+    async fn finish_or_recover(&mut self, read: &ReadChunk, reading: Reading) -> Result<Bytes, ReadFault> {
+        let result = self.finish_or_retry(read, reading).await;
         // Reports a lost chunk before trying the read-only disks, because the cluster has lost it even if they have it.
         if let Some(report) = self.on_loss.take_if(|_| matches!(result, Err(ReadFault::Lost))) {
             report(read.clone());
         }
         let result = match result {
             Err(fault @ (ReadFault::Unavailable { .. } | ReadFault::Lost | ReadFault::Damaged)) => {
-                Box::pin(read_as_last_resort(&self.client, &read)).await.ok_or(fault)
+                Box::pin(read_as_last_resort(&self.client, read)).await.ok_or(fault)
             }
             result => result,
         };
-        let result = match result {
+        match result {
             Ok(bytes) if bytes.len() == read.length as usize => Ok(bytes),
             Ok(_) => Err(ReadFault::Damaged),
             Err(fault) => Err(fault),
-        };
-        if result.is_err() {
-            self.wanted.clear();
-            self.ahead.clear();
         }
-        Some(result)
     }
 
-    /// Reserves a download's memory before its first range, while the client can still be refused with a reason.
-    async fn reserve_memory(&mut self) -> Result<(), ReadFault> {
-        let Some(first) = self.wanted.front().filter(|_| self.memory.is_none()) else {
-            return Ok(());
-        };
+    /// Reserves memory for whole ranges at the start, and later for a client that keeps up. Takes it from a slow client
+    /// while memory is short, and then returns it, because the connection may still hold bytes that it covers.
+    async fn adapt_memory(&mut self) -> Option<PoolShare> {
+        let pools = &self.client.inner.bodies;
+        if self.memory.is_some() {
+            if self.client_pace.is_slow() && pools.should_reclaim_outgoing() {
+                self.discard_ahead();
+                return self.memory.take();
+            }
+        } else if !self.has_begun {
+            let reserving = pools.outgoing.reserve(self.tenant, self.range_memory_bytes()?);
+            self.memory = match pools.blocks {
+                Some(_) => timeout(MEMORY_WAIT, reserving).await.ok().flatten(),
+                None => reserving.await,
+            };
+            if self.memory.is_none() {
+                self.client_pace = ClientPace::UNPROVEN;
+            }
+        } else if self.client_pace.keeps_up() {
+            self.memory = pools.outgoing.try_reserve(self.tenant, self.range_memory_bytes()?);
+        }
+        None
+    }
+
+    /// The memory for reading whole ranges, or `None` at the body's end.
+    fn range_memory_bytes(&self) -> Option<usize> {
+        let first = self.wanted.front()?;
         let wanted_bytes: usize = self.wanted.iter().take(3).map(|wanted| wanted.range.len()).sum();
         let due = wanted_bytes.min(RANGE_BYTES as usize);
         let next = (wanted_bytes - due).min(RANGE_BYTES as usize);
         let rebuilt = first.small_cut(self.stripe_state(first)).memory_bytes as usize;
-        let outgoing = &self.client.inner.bodies.outgoing;
-        let memory = outgoing.reserve(self.tenant, due.max(rebuilt) + next / 2).await;
-        self.memory = Some(memory.ok_or(ReadFault::Overloaded)?);
-        Ok(())
+        Some(due.max(rebuilt) + next / 2)
+    }
+
+    /// Drops what was read ahead, and puts its ranges back into `wanted`.
+    fn discard_ahead(&mut self) {
+        while let Some(ahead) = self.ahead.pop_back() {
+            let (read, end) = (&ahead.read, ahead.read.from + ahead.read.length);
+            let follows = |wanted: &&mut ChunkRange| wanted.id == read.id && wanted.range.start == end;
+            match self.wanted.front_mut().filter(follows) {
+                Some(wanted) => wanted.range.start = read.from,
+                None => self.wanted.push_front(ChunkRange {
+                    id: read.id,
+                    chunk_length: read.chunk_length.expect("`request` names the chunk's length"),
+                    range: read.from..end,
+                }),
+            }
+        }
     }
 
     const fn request(&self, wanted: &ChunkRange, length: u32) -> ReadChunk {
@@ -428,7 +549,7 @@ impl BodyReader {
     async fn await_disk(&mut self, mut bytes: oneshot::Receiver<Bytes>) -> Option<Bytes> {
         let begun = Instant::now();
         while !self.avoids_disk {
-            if let Ok(result) = tokio::time::timeout(KEEPS_UP, &mut bytes).await {
+            if let Ok(result) = timeout(KEEPS_UP, &mut bytes).await {
                 // A failed read does not set `avoids_disk`: a damaged or absent chunk says nothing about the next.
                 return result.ok().inspect(|_| self.pace().note_own_read());
             }

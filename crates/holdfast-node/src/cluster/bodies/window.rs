@@ -27,6 +27,48 @@ const LONG_QUEUE: Duration = Duration::from_millis(400);
 /// How long a measured latency, lag or stall stays valid.
 const REMEMBERED: Duration = Duration::from_secs(5);
 
+/// A client keeps up with a download if it takes this many bytes per second.
+const CLIENT_BYTES_PER_S: u32 = 1 << 20;
+/// A client is slow once it is this far behind [`CLIENT_BYTES_PER_S`].
+const SLOW_LAG: Duration = Duration::from_secs(1);
+
+/// How far the client of one download is behind [`CLIENT_BYTES_PER_S`]. Time spent waiting for disks does not count.
+#[derive(Default)]
+pub(super) struct ClientPace {
+    /// It never exceeds [`SLOW_LAG`], so that a client that resumes after a long pause soon counts as fast again.
+    lag: Duration,
+    /// When the client was last given bytes, and how many.
+    given: Option<(Instant, u32)>,
+}
+
+impl ClientPace {
+    /// The pace of a client that has yet to show that it keeps up.
+    pub(super) const UNPROVEN: Self = Self {
+        lag: SLOW_LAG,
+        given: None,
+    };
+
+    pub(super) fn note_given(&mut self, bytes: u32) {
+        self.given = Some((Instant::now(), bytes));
+    }
+
+    /// Notes that the client asks for more bytes.
+    pub(super) fn note_taken(&mut self) {
+        if let Some((given, bytes)) = self.given.take() {
+            let allowed = Duration::from_secs(bytes.into()) / CLIENT_BYTES_PER_S;
+            self.lag = (self.lag + given.elapsed()).saturating_sub(allowed).min(SLOW_LAG);
+        }
+    }
+
+    pub(super) fn is_slow(&self) -> bool {
+        self.lag == SLOW_LAG
+    }
+
+    pub(super) const fn keeps_up(&self) -> bool {
+        self.lag.is_zero()
+    }
+}
+
 /// How fast the disks have lately served the downloads of this process, or its uploads.
 #[derive(Default)]
 pub(in crate::cluster) struct DiskPace {
