@@ -12,8 +12,8 @@ from fixtures.cluster import until
 from fixtures.contents import MIB
 
 BLOCK_READS = "holdfast_download_block_reads_total"
-# It has room for 14 downloads of whole ranges.
-LITTLE_MEMORY = "body_memory='64MiB'"
+# These are the defaults of a machine of 256 MiB. It has room for 14 downloads of whole ranges.
+LITTLE_MEMORY = ["body_memory='64MiB'", "connections_max=819"]
 CROWD = 600
 # With the 1.5 MiB of a fast download, the crowd would take 900 MiB.
 GROWTH_MIB_MAX = 200
@@ -58,7 +58,7 @@ def assert_serves_crowd(site, links):
             assert answers[number].read() == BODY[starts[number] + 100_000 :]
 
 
-@pytest.mark.cluster(nodes=1, settings=[LITTLE_MEMORY])
+@pytest.mark.cluster(nodes=1, settings=LITTLE_MEMORY)
 def test_a_crowd_is_served_in_little_memory(site):
     s3 = site.s3()
     s3.create_bucket(Bucket="videos")
@@ -66,7 +66,7 @@ def test_a_crowd_is_served_in_little_memory(site):
 
 
 @pytest.mark.soak
-@pytest.mark.cluster(nodes=5, settings=[LITTLE_MEMORY])
+@pytest.mark.cluster(nodes=5, settings=LITTLE_MEMORY)
 def test_a_crowd_is_served_from_fragments_with_a_node_down(site):
     site.holdfast("cluster", "erasure", "3+2", "--yes")
     s3 = site.cluster.s3()
