@@ -7,24 +7,21 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::ids::UploadId;
 use holdfast_s3::configuration::encryption::BucketEncryption;
 use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::policy::{Permission, PolicyHolder, PolicyRequest};
 
 use super::rights::authorize;
 use super::{Caller, WantedAction};
-use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::backend::records::RecordRef;
+use crate::backend::{Backend, UploadOrigin};
 use crate::error::BackendResult;
-
-type SharedHeaders = Arc<[(String, String)]>;
 
 #[derive(Default, Debug)]
 pub struct WriteFacts {
     default_encryption: Option<Encryption>,
-    upload: Option<SharedHeaders>,
+    upload: Option<Arc<UploadOrigin>>,
 }
 
 impl WriteFacts {
@@ -33,7 +30,7 @@ impl WriteFacts {
     }
 
     pub fn upload(&self) -> Option<&[(String, String)]> {
-        self.upload.as_deref()
+        self.upload.as_ref().map(|origin| origin.headers.as_slice())
     }
 }
 
@@ -89,16 +86,8 @@ async fn read_write_facts(
         // Authorize before reading the upload, so that a client that would be refused anyway causes no read.
         Some(id) => {
             authorize(backend, caller, &bucket.name, Some(bucket), wanted)?;
-            facts.upload = Some(upload_headers(RecordRef::new(backend, bucket, wanted.key), id).await?);
+            facts.upload = Some(RecordRef::new(backend, bucket, wanted.key).upload_origin(id).await?);
         }
     }
     Ok(facts)
-}
-
-async fn upload_headers(record: RecordRef<'_>, id: UploadId) -> BackendResult<SharedHeaders> {
-    let (key, cache) = (record.object_key(), &record.backend.upload_headers);
-    match cache.get(id, &key) {
-        Some(headers) => Ok(headers),
-        None => Ok(cache.keep(id, key, record.read_upload(id).await?.0.headers)),
-    }
 }

@@ -46,11 +46,12 @@ use hooks::Hooks;
 use identity::cache::IdentityCache;
 use oidc::discovery::MetadataCache;
 use policy_cache::PolicyCache;
-use upload_cache::{EncryptedUploads, UploadHeaders};
+use upload_cache::{EncryptedUploads, UploadOrigins};
 
 pub use cluster_defaults::ClusterDefaults;
 pub use cluster_facts::CachedRegistry;
 pub use config::BackendConfig;
+pub(crate) use upload_cache::UploadOrigin;
 
 /// What the front ends of one server share.
 pub struct Backend {
@@ -70,7 +71,7 @@ pub struct Backend {
     readiness: SharedReadiness,
     pub(crate) policies: PolicyCache,
     pub(crate) identities: IdentityCache,
-    pub(crate) upload_headers: UploadHeaders,
+    pub(crate) upload_origins: UploadOrigins,
     cluster_id: OnceLock<String>,
     pub region: String,
     pub(crate) default_dialect: Dialect,
@@ -111,7 +112,7 @@ impl Backend {
             readiness: SharedReadiness::default(),
             policies: PolicyCache::default(),
             identities: IdentityCache::default(),
-            upload_headers: UploadHeaders::default(),
+            upload_origins: UploadOrigins::default(),
             cluster_id: OnceLock::new(),
         }
     }

@@ -1,9 +1,10 @@
-//! Caches the headers of open uploads, so that not every part has to read its upload.
+//! Caches what open uploads began with, so that not every part has to read its upload.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use holdfast_core::types::ids::{ObjectKey, UploadId};
+use holdfast_core::wire::request::UploadInfo;
 use holdfast_s3::model::object_headers::USER_METADATA_PREFIX;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -32,28 +33,37 @@ impl EncryptedUploads {
     }
 }
 
-type SharedHeaders = Arc<[(String, String)]>;
+/// What a multipart upload began with. It never changes, so a cached copy cannot be outdated.
+#[derive(Debug)]
+pub(crate) struct UploadOrigin {
+    key: ObjectKey,
+    pub(crate) initiator: String,
+    /// The headers for policy conditions, which test no user metadata.
+    pub(crate) headers: StoredHeaders,
+}
 
-/// Caches the headers of uploads for policy conditions. They never change, and reading an upload reads all its
-/// parts.
+/// Caches the origins of uploads for the checks of rights, because reading an upload reads all its parts.
 #[derive(Default)]
-pub(crate) struct UploadHeaders(Mutex<HashMap<UploadId, (ObjectKey, SharedHeaders)>>);
+pub(crate) struct UploadOrigins(Mutex<HashMap<UploadId, Arc<UploadOrigin>>>);
 
-impl UploadHeaders {
-    pub(crate) fn get(&self, id: UploadId, key: &ObjectKey) -> Option<SharedHeaders> {
-        let kept = self.0.lock();
-        let (_, headers) = kept.get(&id).filter(|(its, _)| its == key)?;
-        Some(Arc::clone(headers))
+impl UploadOrigins {
+    pub(crate) fn get(&self, id: UploadId, key: &ObjectKey) -> Option<Arc<UploadOrigin>> {
+        self.0.lock().get(&id).filter(|origin| origin.key == *key).cloned()
     }
 
-    pub(crate) fn keep(&self, id: UploadId, key: ObjectKey, mut headers: StoredHeaders) -> SharedHeaders {
+    pub(crate) fn keep(&self, key: ObjectKey, upload: UploadInfo) -> Arc<UploadOrigin> {
+        let (initiator, mut headers) = (upload.initiator, upload.headers);
         headers.retain(|(name, _)| !name.starts_with(USER_METADATA_PREFIX));
-        let headers = SharedHeaders::from(headers);
+        let origin = Arc::new(UploadOrigin {
+            key,
+            initiator,
+            headers,
+        });
         let mut kept = self.0.lock();
         if kept.len() >= UPLOADS_KEPT_MAX {
             kept.clear();
         }
-        kept.insert(id, (key, Arc::clone(&headers)));
-        headers
+        kept.insert(upload.id, Arc::clone(&origin));
+        origin
     }
 }

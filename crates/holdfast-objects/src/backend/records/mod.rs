@@ -9,6 +9,8 @@ mod destruction;
 pub(crate) mod documents;
 pub(crate) mod side_records;
 
+use std::sync::Arc;
+
 use futures_util::FutureExt;
 use holdfast_core::types::amendment::Amendment;
 use holdfast_core::types::bucket::{Bucket, Versioning};
@@ -25,8 +27,8 @@ use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::error::ErrorCode::InternalError;
 use holdfast_s3::model::versions::VersionName;
 
-use super::Backend;
 use super::hooks::PendingStore;
+use super::{Backend, UploadOrigin};
 use crate::attributes::Attributes;
 use crate::error::{BackendResult, OperationError};
 use crate::names::request_id;
@@ -322,6 +324,15 @@ impl<'a> RecordRef<'a> {
             parts.iter_mut().for_each(|part| part.size = plain_bytes(part.size));
         }
         Ok((upload, parts))
+    }
+
+    /// Who began a multipart upload, and with which headers. A server reads that once, and not for each part.
+    pub(crate) async fn upload_origin(self, id: UploadId) -> BackendResult<Arc<UploadOrigin>> {
+        let (key, cache) = (self.object_key(), &self.backend.upload_origins);
+        match cache.get(id, &key) {
+            Some(origin) => Ok(origin),
+            None => Ok(cache.keep(key, self.read_upload(id).await?.0)),
+        }
     }
 
     pub(crate) async fn change_upload(self, step: UploadStep) -> BackendResult<()> {

@@ -163,7 +163,7 @@ impl ObjectRef<'_> {
         if !is_confined {
             return Ok(());
         }
-        let (upload, _) = Box::pin(self.unjudged().read_upload(id)).await?;
+        let upload = Box::pin(self.unjudged().upload_origin(id)).await?;
         // Also accept the key's id as the initiator, because release 0.2.0 has stored that even for a user.
         if upload.initiator == caller.initiator() || upload.initiator == caller.principal {
             return Ok(());
