@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use holdfast_core::types::ids::KEY_BYTES_MAX;
-use holdfast_node::cluster::PoolShare;
 use holdfast_objects::access::RequestSource;
 use holdfast_objects::access::audit_record::AuditRecord;
 use holdfast_objects::backend::Backend;
+use holdfast_objects::server::fairness::RequestPermit;
 use holdfast_objects::server::load::{LoadMeter, MeteredRequest, RequestKind, RequestOutcome};
 use holdfast_status::stats::requests::{self, FinishedRequest};
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
@@ -48,7 +48,7 @@ struct RequestInfoFields {
     key: OnceLock<Box<str>>,
     bytes_in: AtomicU64,
     close: AtomicBool,
-    permit: OnceLock<PoolShare>,
+    permit: OnceLock<RequestPermit>,
     audit: OnceLock<Box<RequestAudit>>,
     /// The meter of the load, and for REST the method, which completes the name of the operation.
     meter: OnceLock<(Arc<LoadMeter>, Option<Method>)>,
@@ -104,7 +104,7 @@ impl RequestInfo {
     }
 
     /// Holds the tenant's request permit until the response has been sent.
-    pub(crate) fn hold(&self, permit: PoolShare) {
+    pub(crate) fn hold(&self, permit: RequestPermit) {
         let _ = self.0.permit.set(permit);
     }
 

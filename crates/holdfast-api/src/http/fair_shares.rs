@@ -8,7 +8,7 @@ use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::{PoolShare, Tenant};
 use holdfast_objects::access::Caller;
 use holdfast_objects::error::OperationError;
-use holdfast_objects::server::fairness::Fairness;
+use holdfast_objects::server::fairness::{Fairness, RequestPermit};
 use http::Response;
 use http_body::Body as _;
 
@@ -27,7 +27,7 @@ impl RequestInfo {
         self.occupy(fairness.open_request_permit(address))
     }
 
-    fn occupy(&self, permit: Option<PoolShare>) -> Result<(), ReadFault> {
+    fn occupy(&self, permit: Option<RequestPermit>) -> Result<(), ReadFault> {
         let Some(permit) = permit else {
             // Closes the connection too, because even an idle one holds a permit that other tenants need.
             self.close_after_response();
@@ -61,7 +61,11 @@ pub(crate) async fn answer_costly<E: From<OperationError>>(
         let bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
         Ok(Response::from_parts(head, charged_bytes(bytes, Some(share)).into()))
     };
-    fairness.costly.run(tenant, charged).await
+    if is_read {
+        fairness.costly.run(tenant, charged).await
+    } else {
+        fairness.costly.run_batch(tenant, charged).await
+    }
 }
 
 /// Holds a memory reservation until these bytes are sent. The body cannot hold it: hyper drops that much earlier.

@@ -1,7 +1,8 @@
 //! Deletes objects. A deletion writes a tombstone (rule D4), or a marker in a bucket with versions, also if there is no
 //! object. It then has an event, too, as with AWS. A deletion that names a version removes it for good (rule V2).
 
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesOrdered;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::{PutOutcome, PutValue, WantedBodies};
 use holdfast_s3::configuration::notification::EventName;
@@ -19,11 +20,6 @@ use crate::backend::records::WriteOptions;
 use crate::error::BackendResult;
 use crate::names::request_id;
 use crate::names::versions::own_name;
-
-/// Concurrent deletions of one request: enough to share disk syncs, but too few to crowd out other requests.
-const CONCURRENT_MAX: usize = 64;
-/// Concurrent deletions of one request while another tenant is active, whose requests would queue behind bursts.
-const CONCURRENT_SHARED_MAX: usize = 4;
 
 /// The result of a deletion.
 #[derive(Clone, Debug)]
@@ -144,11 +140,16 @@ pub(super) async fn delete_each(
         let deleted = object.delete(options).await;
         deleted.inspect_err(|error| audited.record(backend, caller, Err(error)))
     };
-    let is_shared = backend.fairness.costly.has_neighbour(caller.tenant());
-    let concurrent_max = if is_shared {
-        CONCURRENT_SHARED_MAX
-    } else {
-        CONCURRENT_MAX
-    };
-    stream::iter(keys).map(delete).buffered(concurrent_max).collect().await
+    let mut results = Vec::with_capacity(keys.len());
+    let (mut keys, mut running) = (keys.into_iter(), FuturesOrdered::new());
+    loop {
+        // The limit is read anew for each key, because other tenants come and go during a batch.
+        let concurrent_max = backend.fairness.costly.concurrent_writes_max(caller.tenant());
+        let room = concurrent_max.saturating_sub(running.len());
+        running.extend(keys.by_ref().take(room).map(delete));
+        match running.next().await {
+            Some(result) => results.push(result),
+            None => return results,
+        }
+    }
 }

@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::{FairPool, PoolShare, Tenant};
 
+use pacing::NotedRequest;
 pub use pacing::Pacer;
 
 /// One tenant may take three quarters of the request permits.
@@ -23,6 +24,12 @@ const OPEN_REQUESTS_MAX: usize = 1_024;
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Responses up to this size need no reservation of memory, because the number of requests limits their total.
 const SMALL_ANSWER_BYTES_MAX: usize = 64 << 10;
+
+/// A tenant's permit for one request. Hold it until the response has been sent.
+pub struct RequestPermit {
+    _share: PoolShare,
+    _noted: Option<NotedRequest>,
+}
 
 pub struct Fairness {
     requests: FairPool,
@@ -42,14 +49,19 @@ impl Fairness {
     }
 
     /// Acquires a request permit for the tenant. `None` if the tenant has used up its share.
-    pub fn request_permit(&self, tenant: Tenant) -> Option<PoolShare> {
-        self.costly.note_request(tenant);
-        self.requests.try_reserve(tenant, 1)
+    pub fn request_permit(&self, tenant: Tenant) -> Option<RequestPermit> {
+        Some(RequestPermit {
+            _noted: Some(self.costly.begin_request(tenant)),
+            _share: self.requests.try_reserve(tenant, 1)?,
+        })
     }
 
     /// Acquires a permit for a request that has a body and needs no credentials. Each client address is a tenant.
-    pub fn open_request_permit(&self, address: IpAddr) -> Option<PoolShare> {
-        self.open_requests.try_reserve(Tenant::named(address), 1)
+    pub fn open_request_permit(&self, address: IpAddr) -> Option<RequestPermit> {
+        Some(RequestPermit {
+            _noted: None,
+            _share: self.open_requests.try_reserve(Tenant::named(address), 1)?,
+        })
     }
 
     /// Reserves memory for a large response, and waits a few seconds for the tenant to read its earlier ones. Call it

@@ -1,25 +1,29 @@
 //! Queues and paces costly requests, such as listings and deletions of many keys, for each tenant.
 //!
-//! A tenant runs a few of them at a time, which bounds their memory. While another tenant is active,
-//! they also draw their CPU time from a token bucket. Only the time in `poll` is charged, so waiting
-//! for disks and other nodes is free. A tenant that is alone is never paced.
+//! A tenant runs a few reads and a few batches of writes at a time, which bounds their memory. They have separate
+//! queues, because a batch takes seconds.
+//!
+//! Each request of another tenant paces them for a few milliseconds: they then draw their CPU time from a token
+//! bucket. So a tenant pays only for work that can delay a neighbour, and one that is alone is never paced. Only the
+//! time in `poll` is charged, so waiting for disks and other nodes is free.
 //!
 //! **Weak**: work on other threads and other nodes cannot be measured here. A write is charged an estimate
-//! of it, and a listing nothing.
+//! of it, and a listing nothing. Only two tenants are remembered, so simultaneous requests of many count as fewer.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use holdfast_node::cluster::Tenant;
+use metrics::{counter, describe_counter};
 use parking_lot::Mutex;
 use tokio::sync::{MutexGuard, Semaphore};
 use tokio::time::Instant;
 
-/// Concurrent costly requests of one tenant for each core. They mostly wait for other nodes.
+/// Concurrent requests in each queue of a tenant, for each core. They mostly wait for other nodes.
 const RUNNING_PER_CORE: usize = 4;
 /// While they are paced, the costly requests of a tenant get 1/`CPU_PARTS` of all cores.
 const CPU_PARTS: u32 = 8;
@@ -28,20 +32,63 @@ const BURST: Duration = Duration::from_millis(100);
 /// An estimate of the CPU time of a small write on all its replicas together. Paced writes cost more than
 /// those of a benchmark, because they share no syncs.
 const WRITE_COST: Duration = Duration::from_millis(1);
-/// A tenant counts as active for this long after it began a request.
-const ACTIVE_FOR: Duration = Duration::from_millis(100);
+/// Each request paces the other tenants for this long, so 250 requests a second pace them all the time.
+const PACED_PER_REQUEST: Duration = Duration::from_millis(4);
+/// A tenant counts as active for this long after it began a request. Its requests pace others no further ahead.
+const ACTIVE_FOR: Duration = Duration::from_secs(1);
+/// Concurrent writes of one batch: enough to share disk syncs, but too few to crowd out other requests.
+const WRITES_MAX: usize = 64;
+/// Concurrent writes of all batches of a tenant while another is active, whose requests queue behind them.
+const SHARED_WRITES_MAX: usize = 128;
+/// Concurrent writes of one batch while it is paced, because other tenants' requests would queue behind bursts.
+const PACED_WRITES_MAX: usize = 4;
+const PAUSES: &str = "holdfast_pacing_pauses_total";
+
+/// The last two different tenants that began a request, newest first.
+type RecentTenants = Mutex<[Option<Activity>; 2]>;
 
 pub struct Pacer {
     cores: usize,
-    /// The last two different tenants that began a request, newest first.
-    recent: Mutex<[Option<(Tenant, Instant)>; 2]>,
+    recent: Arc<RecentTenants>,
     accounts: Mutex<HashMap<Tenant, Arc<CpuAccount>>>,
 }
 
-struct CpuAccount {
+#[derive(Clone, Copy)]
+struct Activity {
+    tenant: Tenant,
+    last_request_at: Instant,
+    /// When that request was answered.
+    answered_at: Option<Instant>,
+    paces_until: Instant,
+}
+
+/// A request in progress. Dropping it notes the time of its answer.
+pub(super) struct NotedRequest {
+    recent: Arc<RecentTenants>,
+    tenant: Tenant,
+    began: Instant,
+}
+
+impl Drop for NotedRequest {
+    fn drop(&mut self) {
+        let now = Instant::now();
+        for activity in self.recent.lock().iter_mut().flatten() {
+            if (activity.tenant, activity.last_request_at) == (self.tenant, self.began) {
+                activity.answered_at = Some(now);
+            }
+        }
+    }
+}
+
+struct Queue {
     running: Arc<Semaphore>,
     /// Orders the requests that wait for CPU time, so that only one of them needs a timer.
-    queue: tokio::sync::Mutex<()>,
+    turn: tokio::sync::Mutex<()>,
+}
+
+struct CpuAccount {
+    reads: Queue,
+    batches: Queue,
     /// When the tenant's token bucket will have earned the CPU time that it has spent so far.
     paid_at: Mutex<Instant>,
     cores: u32,
@@ -51,28 +98,67 @@ impl Pacer {
     pub fn new(cores: usize) -> Self {
         Self {
             cores,
-            recent: Mutex::default(),
+            recent: Arc::default(),
             accounts: Mutex::default(),
         }
     }
 
-    pub(super) fn note_request(&self, tenant: Tenant) {
-        let now = Instant::now();
-        let mut recent = self.recent.lock();
-        if recent[0].is_some_and(|(last, _)| last != tenant) {
-            recent[1] = recent[0];
+    /// Notes a request that lasts until the result is dropped.
+    pub(super) fn begin_request(&self, tenant: Tenant) -> NotedRequest {
+        NotedRequest {
+            began: self.note_request(tenant),
+            recent: Arc::clone(&self.recent),
+            tenant,
         }
-        recent[0] = Some((tenant, now));
     }
 
-    /// Runs a costly request within its tenant's limits of concurrency and CPU time. Calls must not be nested.
+    fn note_request(&self, tenant: Tenant) -> Instant {
+        let now = Instant::now();
+        let mut recent = self.recent.lock();
+        if recent[0].is_some_and(|last| last.tenant != tenant) {
+            recent.swap(0, 1);
+        }
+        let own = recent[0].filter(|last| last.tenant == tenant);
+        let paces_from = own.map_or(now, |own| own.paces_until.max(now));
+        // A client that asks again as soon as it has its answer is limited by this server. The more it is delayed, the
+        // fewer requests it sends, so it would pass for a light one if the time that it has waited did not count.
+        let waited = own
+            .filter(|own| own.answered_at.is_some_and(|at| now < at + PACED_PER_REQUEST))
+            .map_or(Duration::ZERO, |own| now.saturating_duration_since(own.last_request_at));
+        recent[0] = Some(Activity {
+            tenant,
+            last_request_at: now,
+            answered_at: None,
+            paces_until: (paces_from + PACED_PER_REQUEST + waited).min(now + ACTIVE_FOR),
+        });
+        now
+    }
+
+    /// Runs a short costly request within its tenant's limits of concurrency and CPU time. Calls must not be nested.
     pub async fn run<T>(&self, tenant: Tenant, work: impl Future<Output = T>) -> T {
         let account = self.account(tenant);
-        let _running = account.running.acquire().await;
-        let mut work = pin!(work);
+        self.run_in(tenant, &account, &account.reads, pin!(work)).await
+    }
+
+    /// Like [`Self::run`], for a batch of writes.
+    pub async fn run_batch<T>(&self, tenant: Tenant, work: impl Future<Output = T>) -> T {
+        let account = self.account(tenant);
+        self.run_in(tenant, &account, &account.batches, pin!(work)).await
+    }
+
+    async fn run_in<T>(
+        &self,
+        tenant: Tenant,
+        account: &CpuAccount,
+        queue: &Queue,
+        mut work: Pin<&mut impl Future<Output = T>>,
+    ) -> T {
+        let _running = queue.running.acquire().await;
         loop {
-            let is_paced = self.has_neighbour(tenant);
-            let turn = if is_paced { account.next_turn().await } else { None };
+            let is_paced = self.is_paced(tenant);
+            let turn = if is_paced { account.next_turn(queue).await } else { None };
+            // The pacing may have ended during the pause.
+            let is_paced = is_paced && self.is_paced(tenant);
             let began = Instant::now();
             let polled = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await;
             if is_paced {
@@ -94,9 +180,13 @@ impl Pacer {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let account = self.account(tenant);
-        let running = Arc::clone(&account.running).acquire_owned().await;
-        let is_paced = self.has_neighbour(tenant);
-        let _turn = if is_paced { account.next_turn().await } else { None };
+        let running = Arc::clone(&account.reads.running).acquire_owned().await;
+        let is_paced = self.is_paced(tenant);
+        let _turn = if is_paced {
+            account.next_turn(&account.reads).await
+        } else {
+            None
+        };
         let charged = Arc::clone(&account);
         // Charge the CPU time on the blocking thread, because the client may disconnect before the work ends.
         let task = tokio::task::spawn_blocking(move || {
@@ -112,23 +202,40 @@ impl Pacer {
 
     /// Charges a tenant the estimated CPU time of `count` writes, which delays its request in [`Self::run`].
     pub(crate) fn charge_writes(&self, tenant: Tenant, count: u32) {
-        if self.has_neighbour(tenant) {
+        if self.is_paced(tenant) {
             self.account(tenant).charge(WRITE_COST * count);
         }
     }
 
     /// Paces a single write outside of [`Self::run`]: waits for the tenant's CPU budget, and charges the write.
     pub(crate) async fn pace_write(&self, tenant: Tenant) {
-        if self.has_neighbour(tenant) {
+        if self.is_paced(tenant) {
             self.run(tenant, async { self.charge_writes(tenant, 1) }).await;
         }
     }
 
-    /// Whether another tenant is active.
-    pub(crate) fn has_neighbour(&self, tenant: Tenant) -> bool {
+    /// How many writes one batch of the tenant may have in flight now.
+    pub(crate) fn concurrent_writes_max(&self, tenant: Tenant) -> usize {
+        if self.is_paced(tenant) {
+            return PACED_WRITES_MAX;
+        }
+        if !self
+            .neighbours(tenant)
+            .any(|other| other.last_request_at.elapsed() < ACTIVE_FOR)
+        {
+            return WRITES_MAX;
+        }
+        let batches = self.cores * RUNNING_PER_CORE - self.account(tenant).batches.running.available_permits();
+        (SHARED_WRITES_MAX / batches.max(1)).clamp(PACED_WRITES_MAX, WRITES_MAX)
+    }
+
+    fn is_paced(&self, tenant: Tenant) -> bool {
+        self.neighbours(tenant).any(|other| Instant::now() < other.paces_until)
+    }
+
+    fn neighbours(&self, tenant: Tenant) -> impl Iterator<Item = Activity> {
         let recent = *self.recent.lock();
-        let mut recent = recent.into_iter().flatten();
-        recent.any(|(other, at)| other != tenant && at.elapsed() < ACTIVE_FOR)
+        recent.into_iter().flatten().filter(move |other| other.tenant != tenant)
     }
 
     fn account(&self, tenant: Tenant) -> Arc<CpuAccount> {
@@ -139,10 +246,14 @@ impl Pacer {
         if accounts.len() == accounts.capacity() {
             accounts.retain(|_, account| Arc::strong_count(account) > 1 || account.paid_at() > now);
         }
+        let queue = || Queue {
+            running: Arc::new(Semaphore::new(self.cores * RUNNING_PER_CORE)),
+            turn: tokio::sync::Mutex::default(),
+        };
         let new = || {
             Arc::new(CpuAccount {
-                running: Arc::new(Semaphore::new(self.cores * RUNNING_PER_CORE)),
-                queue: tokio::sync::Mutex::default(),
+                reads: queue(),
+                batches: queue(),
                 paid_at: Mutex::new(now),
                 cores: self.cores as u32,
             })
@@ -152,15 +263,17 @@ impl Pacer {
 }
 
 impl CpuAccount {
-    /// Waits until the tenant may use the CPU. Its other requests wait until the guard is dropped.
-    async fn next_turn(&self) -> Option<MutexGuard<'_, ()>> {
+    /// Waits until the tenant may use the CPU. The queue's other requests wait until the guard is dropped.
+    async fn next_turn<'a>(&self, queue: &'a Queue) -> Option<MutexGuard<'a, ()>> {
         let debt = || self.paid_at().saturating_duration_since(Instant::now() + BURST);
         if debt().is_zero() {
             return None;
         }
-        let turn = self.queue.lock().await;
+        let turn = queue.turn.lock().await;
         let wait = debt();
         if !wait.is_zero() {
+            describe_counter!(PAUSES, "Pauses of costly requests in favour of other tenants.");
+            counter!(PAUSES).increment(1);
             tokio::time::sleep(wait).await;
         }
         Some(turn)
@@ -247,5 +360,48 @@ mod tests {
         };
         let ends = join_all(["red", "red", "red", "red", "red", "blue"].map(ends_after)).await;
         assert_eq!(ends, [1, 1, 1, 1, 2, 1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tenant_is_paced_in_proportion_to_the_requests_of_another() {
+        let (red, blue) = (Tenant::named("red"), Tenant::named("blue"));
+        for (every_ms, at_once, expected_ms) in [(40, 1, 100), (200, 5, 100), (4, 1, 1_000), (1_000, 100, 400)] {
+            let (pacer, mut paced_ms) = (Pacer::new(2), 0);
+            for now_ms in 0..1_000 {
+                if now_ms % every_ms == 0 {
+                    for _ in 0..at_once {
+                        pacer.note_request(blue);
+                    }
+                }
+                pacer.note_request(red);
+                paced_ms += u32::from(pacer.is_paced(red));
+                tokio::time::advance(Duration::from_millis(1)).await;
+            }
+            assert_eq!(paced_ms, expected_ms);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_asks_again_at_once_paces_others_for_as_long_as_it_has_waited() {
+        let (red, blue) = (Tenant::named("red"), Tenant::named("blue"));
+        for (pause_ms, is_paced) in [(1, true), (10, false)] {
+            let pacer = Pacer::new(2);
+            for _ in 0..2 {
+                let request = pacer.begin_request(blue);
+                sleep(Duration::from_millis(30)).await;
+                drop(request);
+                sleep(Duration::from_millis(pause_ms)).await;
+            }
+            assert_eq!(pacer.is_paced(red), is_paced);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_does_not_queue_behind_batches() {
+        let (pacer, red, began) = (Pacer::new(1), Tenant::named("red"), Instant::now());
+        let batches = join_all((0..5).map(|_| pacer.run_batch(red, async { sleep(SECOND).await })));
+        let read = pacer.run(red, async { began.elapsed() });
+        let (_, waited) = futures_util::future::join(batches, read).await;
+        assert_eq!((waited, began.elapsed()), (Duration::ZERO, 2 * SECOND));
     }
 }
