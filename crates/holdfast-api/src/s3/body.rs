@@ -57,6 +57,7 @@ impl DecodedBody {
         let (length, digests) = (self.declared.length, std::mem::take(&mut self.declared.digests));
         IncomingBody {
             bytes_max: self.bytes_max,
+            may_spill: true,
             trailing_checksum: |body| body.trailer.take(),
             ..IncomingBody::new(self, length, digests)
         }

@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 /// How long a reservation waits for the pool. A burst is over by then, and a client should learn of a longer shortage.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Whoever is charged for a resource. The default is the cluster itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
@@ -42,11 +43,14 @@ struct PoolState {
     /// The waiters of each tenant. A tenant without waiters has no entry.
     waiting: HashMap<Tenant, VecDeque<Waiter>>,
     last_ticket: u64,
+    /// The tenant that began to wait last, and when.
+    last_wait: Option<(Tenant, Instant)>,
 }
 
 struct Waiter {
     ticket: u64,
     amount: usize,
+    since: Instant,
     granted: oneshot::Sender<()>,
 }
 
@@ -71,6 +75,7 @@ impl FairPool {
             held: HashMap::new(),
             waiting: HashMap::new(),
             last_ticket: 0,
+            last_wait: None,
         })))
     }
 
@@ -88,12 +93,17 @@ impl FairPool {
 
     /// Reserves an amount of the pool, and waits if need be. Returns `None` if the tenant gets no share in time.
     pub async fn reserve(&self, tenant: Tenant, amount: usize) -> Option<PoolShare> {
+        self.reserve_within(tenant, amount, WAIT_MAX).await
+    }
+
+    /// Like [`Self::reserve`], but waits for at most `wait_max`.
+    pub async fn reserve_within(&self, tenant: Tenant, amount: usize, wait_max: Duration) -> Option<PoolShare> {
         if let Some(share) = self.try_reserve(tenant, amount) {
             return Some(share);
         }
         let (granted, grant) = oneshot::channel();
         let mut share = self.enqueue(tenant, amount, granted);
-        tokio::time::timeout(WAIT_MAX, grant).await.ok()?.ok()?;
+        tokio::time::timeout(wait_max, grant).await.ok()?.ok()?;
         share.ticket = None;
         Some(share)
     }
@@ -102,6 +112,30 @@ impl FairPool {
     #[must_use]
     pub fn is_wanted_from(&self, tenant: Tenant) -> bool {
         self.0.lock().is_wanted_from(tenant)
+    }
+
+    /// Like [`Self::is_wanted_from`], but also true for some seconds after the last such wait began. Short waits are
+    /// easily missed by a caller that looks only now and then.
+    #[must_use]
+    pub fn was_wanted_from(&self, tenant: Tenant) -> bool {
+        let state = self.0.lock();
+        let last = state.last_wait.filter(|(_, since)| since.elapsed() < WAIT_MAX);
+        state.is_wanted_from(tenant) || last.is_some_and(|(other, _)| state.held_by(other) <= state.held_by(tenant))
+    }
+
+    /// Whether a reservation of this tenant has waited for longer than [`Self::reserve`] would.
+    #[must_use]
+    pub fn has_backlog(&self, tenant: Tenant) -> bool {
+        let state = self.0.lock();
+        let oldest = state.waiting.get(&tenant).and_then(VecDeque::front);
+        oldest.is_some_and(|waiter| waiter.since.elapsed() > WAIT_MAX)
+    }
+
+    /// Whether any tenant is waiting for the pool, or more than half of it is taken.
+    #[must_use]
+    pub fn is_crowded(&self) -> bool {
+        let state = self.0.lock();
+        !state.waiting.is_empty() || state.free < state.total / 2
     }
 
     /// Whether any tenant is waiting for the pool, or a tenant that holds a share would have to wait for `amount`.
@@ -115,9 +149,12 @@ impl FairPool {
         let mut state = self.0.lock();
         state.last_ticket += 1;
         let (ticket, amount) = (state.last_ticket, amount.clamp(1, state.total));
+        let since = Instant::now();
+        state.last_wait = Some((tenant, since));
         state.waiting.entry(tenant).or_default().push_back(Waiter {
             ticket,
             amount,
+            since,
             granted,
         });
         // Waiters are served right away, because a share may have been returned since the caller's failed attempt.

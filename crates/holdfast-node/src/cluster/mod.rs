@@ -18,6 +18,7 @@ mod requests;
 pub mod secrets;
 mod withheld_secrets;
 
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -32,6 +33,7 @@ use parking_lot::RwLock;
 
 use crate::random::random_u128;
 use bodies::memory::BodyMemory;
+use bodies::spill::SpillArea;
 use registry::bucket_list::ListedBuckets;
 use registry::leases::Leases;
 use registry::lookups::RowLookups;
@@ -39,6 +41,7 @@ use remotes::{ReadSignature, SourceRead};
 
 pub use bodies::ranges::StripeState;
 pub use bodies::reader::{BodyReader, LocalChunks};
+pub use bodies::spill::SpillStats;
 pub use bodies::writer::ChunkedWriter;
 pub use context_tokens::{OpenedContext, confirmed_part};
 pub use fair_pool::{FairPool, PoolShare, Tenant};
@@ -268,6 +271,17 @@ impl ClusterClient {
     #[must_use]
     pub fn is_short_of_body_memory(&self) -> bool {
         self.inner.bodies.is_short()
+    }
+
+    /// Lets uploads keep their incomplete chunks in this directory while memory is short.
+    pub(crate) fn spill_to(&self, directory: PathBuf) {
+        let _ = self.inner.bodies.spill_area.set(Arc::new(SpillArea::new(directory)));
+    }
+
+    #[must_use]
+    pub fn spill_stats(&self) -> SpillStats {
+        let area = self.inner.bodies.spill_area.get();
+        area.map(|area| area.stats()).unwrap_or_default()
     }
 
     pub async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {

@@ -294,6 +294,7 @@ impl RunningNode {
             commit_within_ms,
         };
         let client = ClusterClient::new(inner.clone(), config);
+        client.spill_to(inner.data.clone());
         let _ = inner.client.set(WeakClusterClient::of(&client));
         client.set_second_context_key(inner.keys.keyring().used().second_context_key());
         client

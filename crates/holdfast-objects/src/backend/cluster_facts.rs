@@ -10,7 +10,7 @@ use holdfast_core::registry::Registry;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::{ObjectCount, ReadFault};
-use holdfast_node::cluster::{ClusterSize, LeaseStats};
+use holdfast_node::cluster::{ClusterSize, LeaseStats, SpillStats};
 
 use super::Backend;
 
@@ -66,6 +66,10 @@ impl Backend {
 
     pub fn lease_stats(&self) -> LeaseStats {
         self.client.lease_stats()
+    }
+
+    pub fn spill_stats(&self) -> SpillStats {
+        self.client.spill_stats()
     }
 
     pub fn is_short_of_body_memory(&self) -> bool {

@@ -25,7 +25,7 @@ use holdfast_core::node::RoundStats;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::repair::RepairReport;
-use holdfast_node::cluster::LeaseStats;
+use holdfast_node::cluster::{LeaseStats, SpillStats};
 use holdfast_objects::access::Caller;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features::backup::history::BackupHistory;
@@ -106,6 +106,7 @@ async fn anonymous_page(
     write_upkeep(&mut page, &view, &repair.unwrap_or_default());
     if let Some(node) = backend.server.node() {
         write_rounds(&mut page, node.rounds());
+        write_spills(&mut page, backend.spill_stats());
         let late = backend.conditions.all().remove(FindingKind::EventsWaiting.name());
         page.single(
             "holdfast_events_waiting",
@@ -291,6 +292,24 @@ fn write_leases(page: &mut MetricsPage, leases: LeaseStats) {
         "holdfast_registry_changes_delayed_total",
         "Changes of rights and settings through this server that waited 2 s for a node or gateway.",
         leases.changes_delayed,
+    );
+}
+
+fn write_spills(page: &mut MetricsPage, spills: SpillStats) {
+    page.single(
+        "holdfast_spill_bytes",
+        "Bytes of running uploads that wait on this node's disk, because memory for bodies is short.",
+        spills.bytes,
+    );
+    page.single(
+        "holdfast_spill_written_bytes_total",
+        "Bytes of uploads that were kept on disk in place of memory.",
+        spills.written_bytes,
+    );
+    page.single(
+        "holdfast_spill_failures_total",
+        "Uploads that could not use the disk in place of memory, because it was nearly full or failed.",
+        spills.failures,
     );
 }
 

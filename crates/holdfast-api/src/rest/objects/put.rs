@@ -317,7 +317,10 @@ pub(crate) fn incoming(
         .get(header::CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok()?.parse().ok());
     let bytes = body.into_data_stream().map_err(Problem::incomplete_body);
-    Ok(IncomingBody::new(bytes, length, declared_digests(headers)?))
+    Ok(IncomingBody {
+        may_spill: true,
+        ..IncomingBody::new(bytes, length, declared_digests(headers)?)
+    })
 }
 
 fn is_form(headers: &HeaderMap) -> bool {

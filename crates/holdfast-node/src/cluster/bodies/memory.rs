@@ -8,6 +8,7 @@
 //! So a body reserves memory from its tenant's share before its first byte is read. If none is free,
 //! it waits for its turn for some seconds, and is then refused as overloaded; nothing was read of it.
 //! A body in transit is never refused memory. It continues with what it has, only without reading ahead.
+//! The exception is an upload that spills its chunks to disk: it reserves memory only to send a complete one.
 //!
 //! A download can do without a reservation. It then reads one block at a time, and holds memory only during each read.
 //! The block waits for the client in the connection's buffer, so the number of requests bounds such downloads.
@@ -15,6 +16,9 @@
 //! Uploads and downloads have separate pools, so that slow readers do not stop writes. Small
 //! bodies, which are stored in rows, need no reservation: the number of requests bounds them.
 
+use std::sync::{Arc, OnceLock};
+
+use crate::cluster::bodies::spill::SpillArea;
 use crate::cluster::bodies::window::DiskPace;
 use crate::cluster::fair_pool::FairPool;
 
@@ -36,6 +40,8 @@ const LARGE_BODY_BYTES: usize = 10 << 20;
 pub(in crate::cluster) struct BodyMemory {
     /// The memory pool for uploads.
     pub(in crate::cluster) incoming: FairPool,
+    /// The disk space that uploads use while that pool is short. Only a node has it.
+    pub(in crate::cluster) spill_area: OnceLock<Arc<SpillArea>>,
     /// The memory pool for downloads.
     pub(in crate::cluster) outgoing: FairPool,
     /// Limits how much of the downloads' memory pool is used to read more than one range ahead.
@@ -64,6 +70,7 @@ impl BodyMemory {
         let blocks_bytes = Some(half / BLOCKS_SHARE).filter(|bytes| (half - bytes) as u64 >= BYTES_MIN);
         Self {
             incoming: FairPool::new(half, SHARE_FACTOR),
+            spill_area: OnceLock::new(),
             outgoing: FairPool::new(half - blocks_bytes.unwrap_or(0), SHARE_FACTOR),
             blocks: blocks_bytes.map(|bytes| FairPool::new(bytes, SHARE_FACTOR)),
             read_pace: DiskPace::default(),

@@ -3,5 +3,6 @@
 pub(super) mod memory;
 pub(super) mod ranges;
 pub(super) mod reader;
+pub(super) mod spill;
 mod window;
 pub(super) mod writer;

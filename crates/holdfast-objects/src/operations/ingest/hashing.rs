@@ -19,7 +19,7 @@ const BATCH_BYTES: usize = 1024 * 1024;
     reason = "a box would cost every small body an allocation, to save a large one some bytes on the stack"
 )]
 pub(super) enum Hashing {
-    /// A small body is hashed in the task that receives it.
+    /// A small or spilled body is hashed in the task that receives it.
     Small(InPlace),
     /// A large body is hashed on a blocking thread.
     Large(Offloaded),
@@ -109,17 +109,17 @@ impl Offloaded {
         })
     }
 
-    /// Finishes the digests. A small last batch is hashed in place.
-    pub(super) async fn finish(self) -> Result<BodyDigests, OperationError> {
+    /// Hashes all bytes that were taken, and returns the hashers. A small last batch is hashed in place.
+    pub(super) async fn drain(self) -> Result<InPlace, OperationError> {
         let mut hashes = self.worker.into_idle().await?;
         let batch = self.batch;
         if self.batch_bytes as u64 <= super::IN_PLACE_BYTES_MAX {
             batch.iter().for_each(|piece| hashes.update(piece));
-            return Ok(hashes.finish());
+            return Ok(*hashes);
         }
         tokio::task::spawn_blocking(move || {
             batch.iter().for_each(|piece| hashes.update(piece));
-            hashes.finish()
+            *hashes
         })
         .await
         .map_err(|_| OperationError::ShuttingDown)

@@ -4,7 +4,8 @@
 //! A slow client is fine while memory is free: a phone on a train sends some KiB a second, for
 //! hours. But some hundred clients that send one byte now and then would keep everybody else out,
 //! at no cost to them. So a minimum rate holds while others wait, unless their tenant holds more
-//! memory than this one: a flood must not end the slow uploads of other teams.
+//! memory than this one: a flood must not end the slow uploads of other teams. A body that can spill to disk gives up
+//! its memory by itself, so its minimum rate only keeps it from holding a connection and disk space for nothing.
 //!
 //! There is one timer for each body, not for each piece, because a timer costs more than a piece. When the timer
 //! fires, it checks the time of the last progress. A body that has already arrived needs no timer at all.
@@ -21,6 +22,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 const PACE_OVER: Duration = Duration::from_secs(5);
 /// The bytes that a client must send in each `PACE_OVER` while other bodies wait for memory: 64 KiB a second.
 const PACE_BYTES_MIN: u64 = 5 * 64 * 1024;
+/// The same for a body that can spill to disk: 1 KiB a second.
+const SPILLING_PACE_BYTES_MIN: u64 = 5 * 1024;
 
 /// Why the server stops receiving a request's body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +44,7 @@ pub(crate) struct IdleTimeout<F> {
     pace_due: Option<Instant>,
     /// Bytes received since the client's sending rate was last checked.
     pace_bytes: u64,
+    pace_bytes_min: u64,
 }
 
 impl<F: Fn() -> bool> IdleTimeout<F> {
@@ -52,7 +56,17 @@ impl<F: Fn() -> bool> IdleTimeout<F> {
             timer: None,
             pace_due: None,
             pace_bytes: 0,
+            pace_bytes_min: PACE_BYTES_MIN,
         }
+    }
+
+    /// Chooses the minimum rate by whether the body can spill to disk.
+    pub(crate) const fn set_can_spill(&mut self, can_spill: bool) {
+        self.pace_bytes_min = if can_spill {
+            SPILLING_PACE_BYTES_MIN
+        } else {
+            PACE_BYTES_MIN
+        };
     }
 
     /// Counts received bytes towards the client's sending rate.
@@ -111,7 +125,7 @@ impl<F: Fn() -> bool> IdleTimeout<F> {
         // Start the next measurement now, and not when the check was due, because a busy process wakes late.
         self.pace_due = Some(Instant::now().max(now) + PACE_OVER);
         let bytes = std::mem::take(&mut self.pace_bytes);
-        bytes < PACE_BYTES_MIN && (self.is_memory_wanted)()
+        bytes < self.pace_bytes_min && (self.is_memory_wanted)()
     }
 }
 

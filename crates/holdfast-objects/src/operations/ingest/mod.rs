@@ -7,7 +7,7 @@
 //! Nothing is committed before the whole body has been verified. Memory is bounded: two batches for
 //! hashing, and what the writer holds. The writer of a large body reserves both before the first
 //! byte is read, so a client that waits for `100 Continue` learns of a `503` before it sends
-//! anything.
+//! anything. A body that the writer spills to disk has no reservation, so it is hashed in place, without batches.
 
 mod hashing;
 pub(crate) mod idle_timeout;
@@ -50,6 +50,8 @@ pub struct IncomingBody<S> {
     pub trailing_checksum: fn(&mut S) -> Option<String>,
     /// Places the chunks so that this node is a home of all of them, if possible.
     pub prefer_local: bool,
+    /// Lets the body spill to disk while memory is short. The source must buffer no more than its connection does.
+    pub may_spill: bool,
 }
 
 /// A body that has arrived completely and matches its declared digests, but is not committed.
@@ -75,6 +77,7 @@ impl<S> IncomingBody<S> {
             declared,
             trailing_checksum: |_| None,
             prefer_local: false,
+            may_spill: false,
         }
     }
 
@@ -99,6 +102,9 @@ impl<S> IncomingBody<S> {
             Some(length) if length > bytes_max => return Err(OperationError::TooLarge { bytes_max }.into()),
             Some(length) if self.prefer_local => writer.prefer_local_part(stored(length)),
             _ => {}
+        }
+        if self.may_spill {
+            writer.allow_spilling();
         }
         let stored_max = stored(length.unwrap_or(bytes_max));
         if stored_max > INLINE_BYTES_MAX as u64 {
@@ -130,12 +136,17 @@ impl<S> IncomingBody<S> {
             if length.is_none() && size % QUOTA_CHECK_BYTES < piece.len() as u64 {
                 Box::pin(fits(size)).await?;
             }
+            let is_spilled = writer.spill_if_slow().await;
+            idle_timeout.set_can_spill(writer.can_spill());
             hashing = match hashing {
-                Hashing::Small(mut hashes) if size <= IN_PLACE_BYTES_MAX => {
+                Hashing::Small(mut hashes) if is_spilled || size <= IN_PLACE_BYTES_MAX => {
                     hashes.update(&piece);
                     Hashing::Small(hashes)
                 }
                 Hashing::Small(hashes) => Hashing::Large(Offloaded::new(hashes).take(piece.clone()).await?),
+                Hashing::Large(offloaded) if is_spilled => {
+                    Hashing::Small(offloaded.take(piece.clone()).await?.drain().await?)
+                }
                 Hashing::Large(offloaded) => Hashing::Large(offloaded.take(piece.clone()).await?),
             };
             while let Some(bytes) = match &mut sealer {
@@ -153,7 +164,7 @@ impl<S> IncomingBody<S> {
         }
         let digests = match hashing {
             Hashing::Small(hashes) => hashes.finish(),
-            Hashing::Large(offloaded) => offloaded.finish().await?,
+            Hashing::Large(offloaded) => offloaded.drain().await?.finish(),
         };
         self.declared.checksum = (self.trailing_checksum)(&mut self.source).or(self.declared.checksum);
         self.declared.verify(&digests).map_err(OperationError::Invalid)?;
