@@ -98,6 +98,12 @@ impl ResponseBody {
         }
     }
 
+    /// Copies the first piece, which releases the memory reservation that it holds if it is also the last one.
+    pub(crate) fn detached(mut self) -> Self {
+        self.first = self.first.map(|first| Bytes::copy_from_slice(&first));
+        self
+    }
+
     fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyInterrupted>>> {
         if self.remaining == 0 {
             return Poll::Ready(None);

@@ -177,6 +177,7 @@ impl BodyExport {
     /// Starts a version's frames. Reads the body's start first, so that an unreadable body yields only `Failed`.
     async fn begin(self: Arc<Self>, found: FoundVersion) -> Frames {
         let object = ObjectRef::unchecked(&self.backend, &self.bucket, &found.version.key);
+        let is_small = found.range.end.saturating_sub(found.range.start) <= SMALL_BYTES_MAX;
         let body = if is_sealed_in_transit(&found.version) {
             object.read_sealed(&found.object, found.range).await
         } else {
@@ -185,7 +186,8 @@ impl BodyExport {
         let cutter = match body {
             Ok(body) => PartCutter {
                 parts: found.parts.into_iter(),
-                body: BodyDataStream::new(body),
+                // A body that waits for its turn must not hold the memory that an earlier one needs.
+                body: BodyDataStream::new(if is_small { body.detached() } else { body }),
                 piece: Bytes::new(),
                 open: None,
             },
