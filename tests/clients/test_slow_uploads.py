@@ -57,7 +57,8 @@ def spill_files(pid):
 
 
 @pytest.mark.soak
-@pytest.mark.cluster(nodes=1, settings=["body_memory=33554432", "secrets_without_tls=true"])
+# With so few connections allowed, most of the crowd gets small buffers.
+@pytest.mark.cluster(nodes=1, settings=["body_memory=33554432", "connections_max=819", "secrets_without_tls=true"])
 def test_a_crowd_of_slow_uploads_shares_the_memory_of_two(cluster):
     s3, pid = cluster.s3(), int(cluster.environment["HOLDFAST_PIDS"])
     s3.create_bucket(Bucket="crowd")
