@@ -51,6 +51,8 @@ pub(super) struct PutsSeen {
 struct RequestSeen {
     arrivals: u32,
     w: u8,
+    /// Receipts deduplicate the attempts at a round, which ignores the ticks of go-aheads (rule C8).
+    needs_round: bool,
     /// The layout of the first fan-out.
     stamp: Option<LayoutStamp>,
     fan_out: Option<(OpId, FanOut)>,
@@ -60,19 +62,19 @@ struct RequestSeen {
 
 impl PutsSeen {
     pub(super) fn note_request(&mut self, request: &ClientRequest) {
-        let w = match &request.what {
-            // Receipts deduplicate the attempts at a round, which ignores the ticks of go-aheads (rule C8).
-            Request::Put(put) if put.needs_round() => return,
-            Request::Put(put) => put.w.unwrap_or(put.settings.w),
-            Request::Upload(upload) => upload.settings.w,
+        let (w, needs_round) = match &request.what {
+            Request::Put(put) => (put.w.unwrap_or(put.settings.w), put.needs_round()),
+            Request::Upload(upload) => (upload.settings.w, false),
             _ => return,
         };
         let seen = self.requests.entry(request.request).or_default();
-        (seen.arrivals, seen.w) = (seen.arrivals + 1, w);
+        // Every arrival counts, because a retry with newer settings may need a round although the first did not.
+        (seen.arrivals, seen.w, seen.needs_round) = (seen.arrivals + 1, w, needs_round);
     }
 
     fn only_attempt(&mut self, request: RequestId) -> Option<&mut RequestSeen> {
-        self.requests.get_mut(&request).filter(|seen| seen.arrivals == 1)
+        let seen = self.requests.get_mut(&request)?;
+        (seen.arrivals == 1 && !seen.needs_round).then_some(seen)
     }
 
     fn attempt_of(&mut self, op: OpId) -> Option<&mut RequestSeen> {
