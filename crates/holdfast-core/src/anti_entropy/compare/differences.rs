@@ -237,9 +237,10 @@ impl CompareOp {
                     self.is_partial = true;
                 }
                 Task::Repair(place) => {
-                    // A repair that began before this comparison may have read older copies, so another one must follow.
+                    // A repair that began before the first request may have read older copies, so another must follow.
                     let repairing = &step.anti_entropy.repairing;
-                    let has_older_repair = repairing.get(&place).is_some_and(|begun_us| *begun_us <= self.begun_us);
+                    let asked_us = self.first_asked_us.unwrap_or(self.begun_us);
+                    let has_older_repair = repairing.get(&place).is_some_and(|begun_us| *begun_us <= asked_us);
                     if has_older_repair || repairing.len() >= REPAIRS_MAX {
                         self.tasks.push_front(Task::Repair(place));
                         return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));

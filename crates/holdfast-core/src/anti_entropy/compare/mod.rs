@@ -100,6 +100,9 @@ pub(crate) struct CompareOp {
     attempts: u32,
     /// When the comparison began, in monotonic microseconds.
     begun_us: u64,
+    /// When the first range was asked for, in monotonic microseconds. That follows the peer's answer about its siblings
+    /// (rule X1), so only a later repair is sure to read all that the answer covers.
+    first_asked_us: Option<u64>,
     /// The peer's rows that this node lacks or holds in a different version (rule S2). `None` if there are too many, or
     /// not all are known.
     missing: Option<BTreeSet<MissingRow>>,
@@ -144,6 +147,7 @@ impl CompareOp {
             pushed: 0,
             attempts: 0,
             begun_us: step.now().mono_us,
+            first_asked_us: None,
             missing: Some(BTreeSet::new()),
             is_partial: false,
             failed_reads: 0,
@@ -223,6 +227,7 @@ impl CompareOp {
         self.id = step.new_op();
         self.attempts = 0;
         self.awaits_reply = true;
+        self.first_asked_us.get_or_insert(step.now().mono_us);
         self.send_question(step, what)
     }
 
