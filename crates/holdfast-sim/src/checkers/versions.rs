@@ -324,9 +324,9 @@ pub fn check_absent(history: &KeyHistory, span: Span) -> Verdict {
     })
 }
 
-/// Checks all versions of a key as a listing shows them, newest first. Between two pages a version may
+/// Checks all versions of a key as a listing shows them, newest first. Between two scans a version may
 /// move, and then be missed or shown twice.
-pub fn check_listed(history: &KeyHistory, listed: &[&VersionWrite], span: Span, is_one_page: bool) -> Verdict {
+pub fn check_listed(history: &KeyHistory, listed: &[&VersionWrite], span: Span, is_one_scan: bool) -> Verdict {
     let is_open = |write: &VersionWrite| {
         write.may_have_happened(span.ended_us) && write.settled_us().is_none_or(|at_us| at_us >= span.begun_us)
     };
@@ -340,7 +340,7 @@ pub fn check_listed(history: &KeyHistory, listed: &[&VersionWrite], span: Span, 
             version.ranks.len() > 1 && (is_open(version) || history.0.iter().any(may_find_it))
         }
     };
-    let stays = |version: &&VersionWrite| is_one_page || !may_move(version);
+    let stays = |version: &&VersionWrite| is_one_scan || !may_move(version);
     let staying: Vec<&VersionWrite> = listed.iter().copied().filter(stays).collect();
     for (at, version) in staying.iter().enumerate() {
         for below in &staying[at + 1..] {

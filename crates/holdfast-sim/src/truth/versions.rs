@@ -103,6 +103,8 @@ pub struct VersionsTruth {
     pub ranked_by_stand_ins: BTreeSet<(VersionId, Dot)>,
     /// The members that have ever stored a version as its home.
     pub holders: BTreeMap<VersionId, BTreeSet<NodeIx>>,
+    /// When a member's scan last ended among the versions of each key.
+    pub scans_cut_us: BTreeMap<String, u64>,
 }
 
 impl VersionsTruth {

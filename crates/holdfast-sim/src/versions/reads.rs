@@ -198,7 +198,16 @@ pub(super) fn listed(
         }
         if !listing.by_stand_ins && !bucket.is_doomed {
             monitor.coverage.add(Situation::VersionsListed, records.len() as u64);
-            let verdict = check_key(truth(monitor).key(&key), name, (&list, &listing), &records, span);
+            let was_cut = truth(monitor).scans_cut_us.get(name) >= Some(&begun_us);
+            let is_one_scan = listing.pages == 1 && !was_cut;
+            let verdict = check_key(
+                truth(monitor).key(&key),
+                name,
+                (&list, &listing),
+                &records,
+                span,
+                is_one_scan,
+            );
             let verdict =
                 verdict.map_err(|(promise, what)| (promise, format!("{what}, in a listing at {begun_us} us")));
             report(monitor, now_us, (bucket.name(), name), verdict);
@@ -219,6 +228,7 @@ fn check_key(
     (list, listing): (&List, &Listing),
     records: &[Record],
     span: Span,
+    is_one_scan: bool,
 ) -> Verdict {
     let folder = (name[list.prefix.len()..].find(&list.delimiter))
         .filter(|_| !list.delimiter.is_empty())
@@ -249,6 +259,6 @@ fn check_key(
         _ if folders > 0 => Ok(()),
         (Listed::Objects, None) => check_absent(history, span),
         (Listed::Objects, Some(current)) => check_current(history, Some(current), span),
-        (Listed::Versions { .. }, _) => check_listed(history, &shown, span, listing.pages == 1),
+        (Listed::Versions { .. }, _) => check_listed(history, &shown, span, is_one_scan),
     }
 }

@@ -64,6 +64,13 @@ impl World {
         let Message::ListReply { op, result: Ok(scans) } = message else {
             return;
         };
+        for scan in scans {
+            if let (ShardRows::Rows { end, .. }, Some(versions)) = (scan, &mut monitor.versions)
+                && let WalkEnd::Within(key, _) = end
+            {
+                versions.scans_cut_us.insert(key.clone(), self.now_us);
+            }
+        }
         let Some(asked) = self.rules.walks.get(&(from, to, *op)) else {
             return;
         };
