@@ -35,6 +35,9 @@ const FINISHING_US_MAX: u64 = 60_000_000;
 const FILLING_US_MAX: u64 = 120_000_000;
 /// Time for a change of the members to end.
 const CHANGING_US_MAX: u64 = 300_000_000;
+/// Additional time for a change that waits for a damaged table to be set aside, which waits for the damaged pieces of
+/// other members (rule R3). A failed repair of a piece is retried after five minutes, with the next comparison.
+const REPAIR_RETRY_US: u64 = 360_000_000;
 /// Time for nodes to find each other before every request must succeed.
 const SETTLING_US: u64 = 20_000_000;
 /// How long a member is away at the end: longer than the others need to notice.
@@ -323,7 +326,10 @@ impl Run {
     }
 
     fn end_changes(&mut self) -> bool {
-        let has_ended = self.until("end the change", CHANGING_US_MAX, |run| run.world.have_changes_ended());
+        let may_fail_repairs = self.plan.has(FaultKind::ChunkErrors) || self.plan.has(FaultKind::WrongCodec);
+        let may_await_repairs = may_fail_repairs && self.plan.has(FaultKind::TableDamaged);
+        let within_us = CHANGING_US_MAX + if may_await_repairs { REPAIR_RETRY_US } else { 0 };
+        let has_ended = self.until("end the change", within_us, |run| run.world.have_changes_ended());
         self.world.victim_returns(&mut self.monitor);
         has_ended
             && self.until("stop the removed node", CHANGING_US_MAX, |run| {
