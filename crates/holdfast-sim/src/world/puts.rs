@@ -11,7 +11,7 @@ use holdfast_core::types::ids::{Dot, RequestId, Tick, VersionId};
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::message::{Envelope, Message, OpId, ReplicaWrite, WritePurpose};
-use holdfast_core::wire::request::{Answer, ClientRequest, PutOutcome, Request, StateChange};
+use holdfast_core::wire::request::{Answer, ClientRequest, PutOutcome, Request, StateChange, Upload, UploadStep};
 
 use super::{Process, World};
 use crate::checkers::Promise;
@@ -64,7 +64,7 @@ impl PutsSeen {
     pub(super) fn note_request(&mut self, request: &ClientRequest) {
         let (w, needs_round) = match &request.what {
             Request::Put(put) => (put.w.unwrap_or(put.settings.w), put.needs_round()),
-            Request::Upload(upload) => (upload.settings.w, false),
+            Request::Upload(upload) => (upload.settings.w, closes_by_round(upload)),
             _ => return,
         };
         let seen = self.requests.entry(request.request).or_default();
@@ -164,7 +164,12 @@ impl World {
     pub(super) fn check_put_message(&mut self, monitor: &mut Monitor, from: usize, to: usize, sent: &Envelope) {
         let (now_us, request, puts) = (self.now_us, sent.header.request, &mut self.rules.puts);
         match &sent.message {
-            Message::Forward { op, granted_up_to, .. } => {
+            // A slow read of an upload also asks for go-aheads, but it stores nothing that the next home must cover.
+            Message::Forward {
+                op,
+                granted_up_to,
+                request: forwarded,
+            } if forwarded.what.needs_go_ahead() => {
                 let found = puts[from].check_forward(request, *op, *granted_up_to);
                 monitor.report(now_us, Promise::AttemptsCovered, found);
             }
@@ -252,6 +257,15 @@ impl World {
 
     const fn may_disturb_puts(&self, monitor: &Monitor) -> bool {
         self.faults_from_us.is_some() && !self.healed && !self.plan.is_calm() && !monitor.has_real_jobs
+    }
+}
+
+/// Whether a round decides this step of an upload (rules C1, C5).
+const fn closes_by_round(upload: &Upload) -> bool {
+    match &upload.step {
+        UploadStep::Complete { condition, .. } => upload.settings.strict || condition.is_some(),
+        UploadStep::Abort { .. } => upload.settings.strict,
+        _ => false,
     }
 }
 
