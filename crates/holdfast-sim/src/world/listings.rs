@@ -116,7 +116,10 @@ impl World {
                 Space::Rows => decode_row(value).ok().map(|(_, record)| record),
                 _ => decode_hint(value).ok().map(|hint| hint.record),
             };
+            // A listing that began before versioning was enabled scans only null versions. The rows of other versions
+            // lie behind those, so the range of an empty prefix includes them, whatever the cursor.
             if let Some((place, _)) = Place::parse(row)
+                && place.version.is_null()
                 && is_wanted(&place.key)
                 && record().is_some_and(|record| record.visible().is_some())
                 && !self.reads.has_changed(member, row, asked.since_us)
