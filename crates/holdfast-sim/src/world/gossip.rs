@@ -96,6 +96,9 @@ impl World {
                 .trace
                 .mix([self.now_us, from as u64, to as u64, bytes.len() as u64]);
             self.contacts[to][from].heard_us = self.now_us;
+            if self.has_started_since_death(to, from) {
+                self.contacts[to][from].misled_us = Some(self.now_us);
+            }
             self.members[to].isolations.note_datagram(self.now_us);
             let sender = self.ids[from];
             self.feed(monitor, to, Input::Datagram(sender, bytes));
@@ -112,6 +115,9 @@ impl World {
             && let Some(peer) = self.number_of(*node)
         {
             self.contacts[member][peer].revived_us = self.now_us;
+            if member.max(peer) < self.members.len() && self.is_misled_by_isolated(member, peer) {
+                self.contacts[member][peer].misled_us = Some(self.now_us);
+            }
         }
         match event {
             ClusterEvent::MemberSuspect(_) => monitor.coverage.note(Situation::Suspicions),
@@ -217,26 +223,32 @@ impl World {
             .map(|(observer, of)| self.pair(observer, of))
     }
 
+    /// Whether `dead` is down, and the process of `member` is too young to know its last generation.
+    fn has_started_since_death(&self, member: usize, dead: usize) -> bool {
+        self.members[dead].is_down() && self.members[member].up_since_us >= self.members[dead].down_since_us
+    }
+
+    /// A member that was isolated has judged nobody, so it still tells a restarted one that the dead one is alive.
+    fn is_misled_by_isolated(&self, observer: usize, dead: usize) -> bool {
+        let died_us = self.members[dead].down_since_us;
+        let revived_us = self.contacts[observer][dead].revived_us;
+        let has_old_news = |other: usize| {
+            let of = &self.members[other];
+            let is_back = of.is_up() && of.isolations.has_ended_within(died_us..=revived_us);
+            is_back && of.up_since_us < died_us && of.isolations.explain_delay(self.now_us, &self.pair(other, dead))
+        };
+        self.has_started_since_death(observer, dead) && (0..self.members.len()).any(has_old_news)
+    }
+
     fn excuse_for_unnoticed_death(&self, pair: &MemberPair) -> Option<Exemption> {
         let ((observer, dead), died_us) = (pair.names, pair.dead_since_us?);
         if self.members[observer].isolations.explain_delay(self.now_us, pair) {
             return Some(Exemption::ObserverWasIsolated);
         }
-        let mut members = self.members.iter().zip(&self.contacts);
-        let is_misled = members.any(|(member, contacts)| {
-            member.down_since_us >= died_us
-                && contacts[dead].heard_us >= member.down_since_us
-                && self.now_us < contacts[dead].heard_us + membership::DEAD_WITHIN_US
-        });
-        // A member that was isolated has judged nobody, so it still tells others that the dead one is alive.
-        let has_old_news = |other: usize| {
-            let (of, own_view) = (&self.members[other], self.pair(other, dead));
-            let revived_us = self.contacts[observer][dead].revived_us;
-            let is_back = of.is_up() && of.isolations.has_ended_within(died_us..=revived_us);
-            is_back && of.up_since_us < died_us && of.isolations.explain_delay(self.now_us, &own_view)
-        };
-        let is_misled =
-            is_misled || self.members[observer].up_since_us >= died_us && (0..self.members.len()).any(has_old_news);
+        // Old news spreads, so it outlives the process that got it or brought it.
+        let mut misled_us = self.contacts.iter().filter_map(|contacts| contacts[dead].misled_us);
+        let is_misled = misled_us.any(|at_us| died_us <= at_us && self.now_us < at_us + membership::DEAD_WITHIN_US)
+            || self.is_misled_by_isolated(observer, dead);
         let has_restarted_unseen = self.contacts[observer][dead].heard_us < self.members[dead].up_since_us;
         let has_just_healed = |other: usize| {
             let healed_us = self.contacts[other][observer].cut_us;

@@ -25,6 +25,8 @@ pub(super) struct Contact {
     pub(super) hinted_us: u64,
     /// Gossip reported the peer as alive again.
     pub(super) revived_us: u64,
+    /// A process that had started after the peer's death got old news of the peer (rule F1).
+    pub(super) misled_us: Option<u64>,
 }
 
 /// Why a member may not have answered another.
