@@ -517,6 +517,11 @@ impl Operation<CoordinatorLayer> for ListOp {
     }
 
     fn own_loaded(&mut self, step: &mut CoordinatorStep<'_>, result: Result<(), ReadError>) -> Progress {
+        if result.is_ok()
+            && let Some(waiting) = self.reload_if_outdated(step)
+        {
+            return waiting;
+        }
         let (me, walk) = (step.me(), self.walk());
         let fetches = self.asked.remove(&me).unwrap_or_default();
         match result {

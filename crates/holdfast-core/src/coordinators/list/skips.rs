@@ -7,11 +7,13 @@
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
-use crate::coordinators::list::{ListOp, ShardFetch};
+use crate::coordinators::list::{ListOp, SLOW_MAX, ShardFetch};
 use crate::coordinators::page::MergedWalk;
+use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::wire::LEVEL_OF_0_5;
 use crate::wire::message::{ShardWalk, WalkEnd, WalkKind};
+use crate::wire::operation::{Progress, RESEND_MS};
 
 impl ListOp {
     /// Decides whether the next fetch skips runs of deleted keys. That needs a format level that all members support.
@@ -19,6 +21,20 @@ impl ListOp {
         self.skips_runs = !core::mem::take(&mut self.needs_tombstones)
             && self.kind() == WalkKind::Records
             && step.membership().are_all_known_to_have(step.layout(), LEVEL_OF_0_5);
+    }
+
+    /// Loads this node's copies again if their runs of deleted keys have changed during the load, because the scan may
+    /// then read rows that the load has skipped (rule Q5). Returns `None` if the scan can begin.
+    pub(super) fn reload_if_outdated(&self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        let shards = Vec::from_iter(self.asked.get(&step.me())?.iter().map(|at| self.cursor(*at)));
+        let load = step.rows().load_for_walks(&self.walk(), &shards);
+        if step.take_loaded(&load) {
+            return None;
+        }
+        step.load_for(self.id, load);
+        // The timeout still counts from the first load, so the listing turns to other homes if the runs keep changing.
+        let late_us = self.asked_us + (RESEND_MS << self.slow.min(SLOW_MAX)) * 1_000;
+        Some(Progress::Until(late_us.min(self.deadline_us)))
     }
 
     /// The shards to fetch next: those without rows, and those whose last scan ended among tombstones. The latter would
