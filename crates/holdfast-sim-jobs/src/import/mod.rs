@@ -70,7 +70,7 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::RemovalUnmarked, 4),
     (Planted::ImportNotFenced, 7),
     (Planted::HintTakesCopy, 0),
-    (Planted::LastPassAsksQuorum, 0),
+    (Planted::LastPassAsksQuorum, 6),
     (Planted::CopyGetsNewId, 0),
     (Planted::CopyBelieved, 0),
     (Planted::RemovalUntold, 0),
