@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::layout::LayoutStamp;
+use holdfast_core::layout::{Layout, LayoutStamp, N_ALL};
 use holdfast_core::node::Input;
+use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{Dot, RequestId, Tick, VersionId};
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::record::decode_row;
@@ -19,6 +20,7 @@ use crate::checkers::fan_outs::{DueReport, FanOut};
 use crate::factors::FaultKind;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
+use crate::truth::copies_of;
 
 /// Handed-over writes whose load a disk refuses in a seed with slow disks, per mille.
 const REFUSED_PER_MILLE: u64 = 500;
@@ -50,7 +52,8 @@ pub(super) struct PutsSeen {
 #[derive(Default)]
 struct RequestSeen {
     arrivals: u32,
-    w: u8,
+    /// The bucket's settings, with the W that the request asks for.
+    settings: Option<BucketSettings>,
     /// Receipts deduplicate the attempts at a round, which ignores the ticks of go-aheads (rule C8).
     needs_round: bool,
     /// The layout of the first fan-out.
@@ -62,14 +65,16 @@ struct RequestSeen {
 
 impl PutsSeen {
     pub(super) fn note_request(&mut self, request: &ClientRequest) {
-        let (w, needs_round) = match &request.what {
-            Request::Put(put) => (put.w.unwrap_or(put.settings.w), put.needs_round()),
-            Request::Upload(upload) => (upload.settings.w, closes_by_round(upload)),
+        let (settings, w, needs_round) = match &request.what {
+            Request::Put(put) => (put.settings, put.w, put.needs_round()),
+            Request::Upload(upload) => (upload.settings, None, closes_by_round(upload)),
             _ => return,
         };
         let seen = self.requests.entry(request.request).or_default();
         // Every arrival counts, because a retry with newer settings may need a round although the first did not.
-        (seen.arrivals, seen.w, seen.needs_round) = (seen.arrivals + 1, w, needs_round);
+        (seen.arrivals, seen.needs_round) = (seen.arrivals + 1, needs_round);
+        let w = w.unwrap_or(settings.w);
+        seen.settings = Some(BucketSettings { w, ..settings });
     }
 
     fn only_attempt(&mut self, request: RequestId) -> Option<&mut RequestSeen> {
@@ -98,7 +103,13 @@ impl PutsSeen {
         (told < granted).then(|| format!("{request} had a go-ahead up to {granted}, but the next home is told {told}"))
     }
 
-    fn check_fan_out(&mut self, request: RequestId, stamp: LayoutStamp, write: &ReplicaWrite) -> Option<String> {
+    fn check_fan_out(
+        &mut self,
+        request: RequestId,
+        stamp: LayoutStamp,
+        layout: Option<&Layout>,
+        write: &ReplicaWrite,
+    ) -> Option<String> {
         self.ops.insert(write.op, request);
         if write.becomes_current && !write.place.version.is_null() {
             self.writers.insert(write.place.version, request);
@@ -109,7 +120,7 @@ impl PutsSeen {
             return None;
         }
         let (_, last) = seen.fan_out.replace((write.op, FanOut::new(write)))?;
-        let found = last.check_next(seen.w, &write.own_context)?;
+        let found = last.check_next(least_quorum(layout?, &seen.settings?), &write.own_context)?;
         (last.own != write.own_context).then(|| format!("{request}: {found}"))
     }
 }
@@ -193,7 +204,11 @@ impl World {
                 }
             }
             Message::Write(write) if write.purpose == WritePurpose::Commit => {
-                let found = puts[from].check_fan_out(request, stamp_of(sent), write);
+                let layout: Option<&Layout> = match self.members.get(from).map(|member| &member.process) {
+                    Some(Process::Up(node)) => Some(node.layout().as_ref()),
+                    _ => None,
+                };
+                let found = puts[from].check_fan_out(request, stamp_of(sent), layout, write);
                 monitor.report(now_us, Promise::ReportsCovered, found);
                 let found = self.check_rank(monitor, from, request, write);
                 monitor.report(now_us, Promise::RanksKept, found);
@@ -258,6 +273,15 @@ impl World {
     const fn may_disturb_puts(&self, monitor: &Monitor) -> bool {
         self.faults_from_us.is_some() && !self.healed && !self.plan.is_calm() && !monitor.has_real_jobs
     }
+}
+
+/// How many nodes a put waits for at least. W is at most the number of homes, and a majority may be enough in the
+/// registry and where the layout overrules the request's N (rule B2).
+fn least_quorum(layout: &Layout, settings: &BucketSettings) -> u8 {
+    let copies = copies_of(settings);
+    let homes = u8::try_from(layout.homes_count(copies)).unwrap_or(u8::MAX);
+    let is_majority = copies.n == N_ALL || layout.n_of(copies) != [copies.n; 2];
+    settings.w.min(if is_majority { homes / 2 + 1 } else { homes })
 }
 
 /// Whether a round decides this step of an upload (rules C1, C5).
