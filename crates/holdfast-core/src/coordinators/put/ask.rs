@@ -70,8 +70,22 @@ impl PutOp {
     pub(super) fn ask_first(&mut self, step: &mut CoordinatorStep<'_>) {
         self.ask_all(step);
         if is_sloppy(&self.request.settings, &self.request.multipart) {
+            self.complete_own_hint(step);
             let unresponsive = unresponsive_and_needed(step, &self.fan_out.tally);
             self.seat_stand_ins(step, &unresponsive);
+        }
+    }
+
+    /// Makes this node's hint name every home for which it stands in (rule H1). A retry may find the hint of an earlier
+    /// attempt, which names other homes, and a further fan-out may assign more homes to this node.
+    fn complete_own_hint(&mut self, step: &mut CoordinatorStep<'_>) {
+        let owes = self.fan_out.stand_ins.owed_by(step.me());
+        if owes.is_empty() {
+            return;
+        }
+        let hint = step.hints().read(&self.place).ok().flatten();
+        if !hint.is_some_and(|hint| owes.iter().all(|home| hint.owed.contains(home))) {
+            self.owe_more(step);
         }
     }
 

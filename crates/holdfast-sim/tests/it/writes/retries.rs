@@ -5,11 +5,13 @@ use bytes::Bytes;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::planted::Planted;
+use holdfast_core::types::storage::{Space, Storage};
+use holdfast_core::wire::format::hint::decode_hint;
 use holdfast_core::wire::request::{Answer, Put, PutValue, Request, StateChange, WriteError, WriteFault};
 
-use crate::one_key::{four_nodes, must_put, put_without, read, stored, value};
+use crate::one_key::{four_nodes, must_put, place, put_without, read, sloppy_value, stored, value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, key, must_hold, settings};
+use crate::small_cluster::{SmallCluster, key, must_hold, node_at, settings};
 
 fn put(name: &str, etag: &str) -> Request {
     Request::Put(Put {
@@ -104,4 +106,26 @@ fn a_retry_does_not_succeed_beside_what_it_should_have_replaced() {
         let retried = cluster.ask_as(2, a, Request::Put(value("blind")));
         matches!(retried, Answer::WriteFailed(_)) || !read(cluster, a, 3).contains(&"earlier".to_owned())
     });
+}
+
+/// A stand-in coordinated a retry, and counted for a home that its hint from the first attempt did not name. That home
+/// never got the write from it, so the handoff could leave fewer than W copies (rule H1).
+#[test]
+fn a_stand_in_that_coordinates_a_retry_owes_the_homes_for_which_it_counts() {
+    let (mut cluster, [a, b, c, d]) = four_nodes(None);
+    let owed = |cluster: &SmallCluster| {
+        let row = cluster.nodes[d].1.get(Space::Hints, &place("k").row_key());
+        decode_hint(row.expect("a sound row").expect("a hint"))
+            .expect("a valid hint")
+            .owed
+    };
+    cluster.isolate(c);
+    must_put(&mut cluster, 1, a, sloppy_value("retried", 3));
+    assert_eq!(owed(&cluster), [node_at(c)]);
+    cluster.part(d, a);
+    cluster.part(d, b);
+    must_put(&mut cluster, 1, d, sloppy_value("retried", 1));
+    let mut homes = [a, b, c].map(node_at);
+    homes.sort_unstable();
+    assert_eq!(owed(&cluster), homes);
 }
