@@ -38,7 +38,8 @@ const REJECTION_TIMEOUT: Duration = Duration::from_secs(2);
 const PERMITS_PER_REST_PERMIT: usize = 16;
 /// One connection permit in this many is reserved for S3, which gets more than REST as the node's main purpose.
 const PERMITS_PER_S3_PERMIT: usize = 4;
-/// One connection in this many may have large buffers, but at least [`LARGE_BUFFERS_MIN`].
+/// The limit on connections is divided by this number to get how many client connections may have large I/O buffers.
+/// The result is at least [`LARGE_BUFFERS_MIN`].
 const PERMITS_PER_LARGE_BUFFER: usize = 16;
 const LARGE_BUFFERS_MIN: usize = 64;
 /// Minimum interval between log lines about failed accepts.

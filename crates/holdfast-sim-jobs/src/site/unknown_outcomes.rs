@@ -12,7 +12,7 @@ use super::server::CoreHandle;
 
 /// The probability that a selected write fails, per mille.
 const FAILURE_CHANCE: u64 = 200;
-/// A delayed write reaches its core with at least this much time left before its deadline.
+/// A write that the simulator delays is submitted to its node at least this long before its deadline, in milliseconds.
 const TIME_LEFT_MS_MIN: u32 = 2_000;
 
 pub const UNKNOWN_OUTCOME: WriteError = WriteError {

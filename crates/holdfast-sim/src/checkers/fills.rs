@@ -12,13 +12,13 @@ use holdfast_core::types::storage::Space;
 
 use super::Promise;
 
-/// A new home must copy these spaces, besides the acceptor states.
+/// The key spaces of the store that a partition's new home must copy from the old homes, besides the Paxos state.
 const FILLED_SPACES: [Space; 3] = [Space::Rows, Space::Uploads, Space::Parts];
 
 #[derive(Clone, Default, Debug)]
 struct Source {
     asked_spaces: Vec<Space>,
-    /// Whether the last page of acceptor states has arrived, with which every fill ends.
+    /// Whether this source has sent its last page of Paxos acceptor states, which is the last step of copying from it.
     is_copied: bool,
 }
 

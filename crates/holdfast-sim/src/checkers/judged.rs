@@ -48,7 +48,7 @@ pub fn version_rows(store: &MemoryStore, register: &[u8]) -> VersionRows {
 #[derive(Default, Debug)]
 struct Prepared {
     requests: Vec<RequestId>,
-    /// What each member held when it promised.
+    /// The rows of the key's versions on each member's disk when it answered the round's Paxos prepare.
     held: BTreeMap<usize, VersionRows>,
     /// The members whose promises have reached the coordinator.
     heard: BTreeSet<usize>,

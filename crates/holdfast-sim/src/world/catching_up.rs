@@ -26,7 +26,8 @@ use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::observation::RowChange;
 
-/// Comparisons count for a refill after this many message lives (rule S2).
+/// A member with a lost disk counts its anti-entropy comparisons towards the refill only after this many maximum
+/// message lifetimes since its start (rule S2).
 const LIVES_TO_WAIT: u64 = 3;
 /// A refill is hindered for this long after its comparisons have begun to count, which is time for two with each peer.
 const HINDERED_US: u64 = 10_000_000;

@@ -1,4 +1,4 @@
-//! Shows messages and disk writes to the checkers of single rules.
+//! Passes the simulated members' messages and disk writes to the checkers that each verify one protocol rule.
 //!
 //! Most broken rules lose data only after a rare coincidence, which few seeds bring about. These checkers report the broken
 //! rule at once.

@@ -42,7 +42,7 @@ const FILE_BYTES_MAX: u64 = 64 << 30;
 pub struct SpillStats {
     /// The bytes that are spilled now.
     pub bytes: u64,
-    /// The bytes that were spilled since the start.
+    /// The bytes that uploads have buffered on disk since this process started.
     pub written_bytes: u64,
     /// Writes and reads that failed, or were refused for lack of space.
     pub failures: u64,

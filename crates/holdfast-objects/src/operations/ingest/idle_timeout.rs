@@ -60,7 +60,7 @@ impl<F: Fn() -> bool> IdleTimeout<F> {
         }
     }
 
-    /// Chooses the minimum rate by whether the body can spill to disk.
+    /// Sets the rate below which a client's upload is aborted. It is lower if the upload can be buffered on disk.
     pub(crate) const fn set_can_spill(&mut self, can_spill: bool) {
         self.pace_bytes_min = if can_spill {
             SPILLING_PACE_BYTES_MIN
