@@ -58,7 +58,7 @@ impl HintSurvey {
     }
 
     /// Fails unless the members that a read has `heard` are R homes, or are known to lack no acknowledged write. The
-    /// read must have asked the holders of hints before the homes, or a handoff could pass between their answers.
+    /// read must have asked the homes after the holders of hints, or a handoff could pass between their answers.
     pub(super) fn require_proof(
         &self,
         step: &CoordinatorStep<'_>,

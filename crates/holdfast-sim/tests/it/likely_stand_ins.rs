@@ -1,6 +1,9 @@
 //! After homes have returned, a read must guess their stand-ins until gossip reports the hints (rule Q3).
 
+use holdfast_core::types::bucket::{BucketSettings, Versioning};
+use holdfast_core::types::storage::Space;
 use holdfast_core::wire::message::Message;
+use holdfast_core::wire::request::Put;
 
 use crate::hosts::cluster_of;
 use crate::one_key::{must_put, place, settled_roles, sloppy_value};
@@ -163,4 +166,52 @@ fn a_read_asks_beyond_the_disks_that_have_returned_with_a_home() {
     let away = Vec::from_iter(roles[..3].iter().flat_map(|home| [*home, disks_beside(*home)[1]]));
     miss_write(&mut cluster, &away, disks_beside(roles[0])[2], roles[3]);
     assert_eq!(shown(cluster.ask(roles[3], get(settings(2)))), "new");
+}
+
+/// The homes answered before the handoff and the stand-ins after it, so a read missed the write that had moved between them.
+#[test]
+fn a_read_sees_a_write_that_is_handed_off_while_it_runs() {
+    for versioning in [Versioning::Off, Versioning::Enabled] {
+        let settings = BucketSettings {
+            versioning,
+            ..settings(2)
+        };
+        for (read, reader) in [get(settings), list(settings)]
+            .into_iter()
+            .flat_map(|read| [(read.clone(), 0), (read, 5)])
+        {
+            let mut cluster = SmallCluster::new(6);
+            let roles = settled_roles(&mut cluster);
+            let (homes, holders, reader) = (&roles[..3], [roles[3], roles[4]], roles[reader]);
+            homes.iter().chain([&roles[5]]).for_each(|node| cluster.isolate(*node));
+            must_put(
+                &mut cluster,
+                1,
+                holders[0],
+                Put {
+                    settings,
+                    ..sloppy_value("new", 2)
+                },
+            );
+            let is_read = move |to, message: &Message| {
+                holders.contains(&to) && matches!(message, Message::Read { to_merge: false, .. } | Message::List { .. })
+            };
+            cluster.delay(move |_, to, message| is_read(to, message) || matches!(message, Message::Write(_)));
+            for (at, node) in roles.iter().enumerate() {
+                roles[..at].iter().for_each(|other| cluster.join(*node, *other));
+            }
+            cluster.begin(2, reader, read);
+            cluster.delay(move |_, to, message| is_read(to, message));
+            cluster.deliver_delayed();
+            cluster.pass_ms(1_000);
+            assert!(
+                holders
+                    .iter()
+                    .all(|holder| cluster.nodes[*holder].1.rows(Space::Hints).next().is_none())
+            );
+            assert!(cluster.answers().is_empty(), "the read still waits for the stand-ins");
+            cluster.end_delays();
+            assert_eq!(shown(cluster.answer()), "new");
+        }
+    }
 }

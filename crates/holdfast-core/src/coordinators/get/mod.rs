@@ -2,13 +2,14 @@
 //!
 //! This node's own copy counts if this node is a home. The other homes get its digest, so that an equal copy, which is
 //! the usual case, costs a few dozen bytes. Nodes that hold hints for the partition are asked as well, but do not count
-//! among the R (`hint_holders.rs`).
+//! among the R (`hint_holders.rs`). After their replies the homes are read again (`handoffs.rs`).
 //!
 //! The local copy is loaded first. If this node's disk is slow, other homes are asked instead, as for any slow home.
 //!
 //! **Invariants.** A get succeeds with fewer than R homes only with a proof that they lack no write (`proof.rs`). An
 //! error or a damaged copy is never *not found*.
 
+mod handoffs;
 mod own;
 mod patience;
 mod proof;
@@ -97,6 +98,8 @@ pub(crate) struct GetOp {
     shown_before_survey: Context,
     /// Whether the get delays its requests to the homes until the hint holders that its survey found have answered.
     defers_homes: bool,
+    /// Whether a hint holder has answered since the homes were queried, so that their replies may predate its handoff.
+    must_reread_homes: bool,
 }
 
 /// What a get reads from this node's disk: a home's copy of the key, or a stand-in's hint.
@@ -143,6 +146,7 @@ impl GetOp {
             survey: None,
             shown_before_survey: Context::new(),
             defers_homes: false,
+            must_reread_homes: false,
         }
     }
 
@@ -153,27 +157,43 @@ impl GetOp {
 
     fn begin(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.begun_us = step.now().mono_us;
-        (self.loading, self.asks_others) = (None, false);
+        (self.loading, self.asks_others, self.must_reread_homes) = (None, false, false);
         if self.survey.is_some() {
             // Look up the homes again, because the layout may have changed during the survey of hints.
             self.tally = read_tally(step, self.place.partition, &self.settings);
             return self.ask_surveyed_holders(step);
         }
+        self.holders = HintHolders::of(step, self.place.partition, self.settings.copies());
+        let likely = likely_holders(step, &self.settings, self.place.partition);
+        self.asks_all_homes = !likely.is_empty();
+        for node in likely {
+            if node != step.me() && self.tally.get(node).is_none() {
+                self.holders.guess(node);
+            }
+        }
+        self.read_own_hint_and_homes(step)
+    }
+
+    fn read_own_hint_and_homes(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.defers_homes = false;
+        if self.tally.get(step.me()).is_none()
+            && step.hints().index().are_of(self.place.partition)
+            && !step.is_planted(Planted::OwnHintUnread)
+        {
+            self.load_own(step, OwnRead::Hint);
+        }
         self.read_homes(step)
     }
 
     fn read_homes(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.defers_homes = false;
         let me = step.me();
-        if self.tally.get(me).is_none() {
-            if step.hints().index().are_of(self.place.partition) && !step.is_planted(Planted::OwnHintUnread) {
-                self.load_own(step, OwnRead::Hint);
+        if self.tally.get(me).is_some() {
+            if self.skips_own || self.abstains(step) {
+                self.tally.set(me, Vote::Down);
+            } else if !self.asks_itself {
+                self.tally.set(me, Vote::Asked);
+                self.load_own(step, OwnRead::Copy);
             }
-        } else if self.skips_own || self.abstains(step) {
-            self.tally.set(me, Vote::Down);
-        } else if !self.asks_itself {
-            self.tally.set(me, Vote::Asked);
-            self.load_own(step, OwnRead::Copy);
         }
         if self.loading.is_some() {
             self.next_wake(step)
@@ -204,17 +224,7 @@ impl GetOp {
 
     fn ask_others(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         (self.asks_others, self.asked_us) = (true, step.now().mono_us);
-        if self.survey.is_none() {
-            self.holders = HintHolders::of(step, self.place.partition, self.settings.copies());
-            let likely = likely_holders(step, &self.settings, self.place.partition);
-            self.asks_all_homes = !likely.is_empty();
-            for node in likely {
-                if node != step.me() && self.tally.get(node).is_none() {
-                    self.holders.guess(node);
-                }
-            }
-            self.ask_holders(step);
-        }
+        self.ask_holders(step);
         self.judge(step)
     }
 
@@ -290,8 +300,9 @@ impl GetOp {
     fn ask(&self, step: &mut CoordinatorStep<'_>, home: NodeId) {
         // Only the first node is asked for the body, because one copy is enough. There are two exceptions: a home that
         // gets our digest sends bodies only if its copy differs, and a hint probably has a unique sibling.
-        let first =
-            self.copies.is_empty() && self.tally.with(Vote::Asked).filter(|node| *node != step.me()).count() <= 1;
+        let first = self.copies.is_empty()
+            && self.bodies.is_empty()
+            && self.tally.with(Vote::Asked).filter(|node| *node != step.me()).count() <= 1;
         let holds_hints = self.tally.get(home).is_none();
         let is_asked_again = self
             .versions
@@ -322,7 +333,7 @@ impl GetOp {
 
     fn judge(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if self.defers_homes && self.holders.asked().is_empty() {
-            return self.read_homes(step);
+            return self.read_own_hint_and_homes(step);
         }
         if !self.asks_others {
             return self.next_wake(step);
@@ -357,6 +368,9 @@ impl GetOp {
     fn finish(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if self.needs_survey(step) {
             return self.begin_survey(step);
+        }
+        if self.must_reread_homes {
+            return self.reread_homes(step);
         }
         let Some(version) = self.choose_version(step) else {
             self.asks_itself = self.settings.strict;
@@ -501,6 +515,9 @@ impl Operation<CoordinatorLayer> for GetOp {
 
     fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
         if let Message::ReadReply { result, .. } = message {
+            if self.holders.asked().contains(&from) {
+                self.note_holder_reply(from);
+            }
             self.note(step, from, result);
         }
         self.judge(step)
@@ -517,7 +534,10 @@ impl Operation<CoordinatorLayer> for GetOp {
         match (self.loading.take(), result) {
             (_, Err(error)) => self.note_own(step.me(), Err(error)),
             (Some(OwnRead::Copy), Ok(())) => self.read_own_copy(step),
-            (Some(OwnRead::Hint), Ok(())) => self.read_own_hint(step),
+            (Some(OwnRead::Hint), Ok(())) => {
+                self.note_holder_reply(step.me());
+                self.read_own_hint(step);
+            }
             (None, Ok(())) => {}
         }
         if self.asks_others {

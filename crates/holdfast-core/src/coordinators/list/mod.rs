@@ -2,9 +2,9 @@
 //!
 //! A *fetch* first scans (*walks*) one copy of each shard, this node's own if it has one. The other homes get the end
 //! and the digest of that scan, and send rows only if theirs differ. Fetches repeat until the page is full or its time
-//! is over. Each of the two stages of a fetch has its own operation id, so late replies are dropped. In a bucket with
-//! versions, further stages query the keys on which the copies differ (`versions.rs`). `skips.rs` skips runs of deleted
-//! keys.
+//! is over. Each stage of a fetch has its own operation id, so late replies are dropped. In a bucket with versions,
+//! further stages query the keys on which the copies differ (`versions.rs`). A stage in which a hint holder answers is
+//! repeated on the homes. `skips.rs` skips runs of deleted keys.
 
 mod copies;
 mod skips;
@@ -63,6 +63,8 @@ struct ShardFetch {
     walks: Vec<CopyWalk>,
     /// How many copies of the shard have answered in this fetch.
     answer_count: usize,
+    /// Whether a hint holder has answered in this stage, so that the homes' replies may predate its handoff.
+    must_reread_homes: bool,
     /// Where the listing's scan of the shard's first replica ended, and the digest of the rows that it found.
     known: Option<(WalkEnd, Digest)>,
     /// The state of reconciling the copies' scans. Set only in a bucket with versions, if the scans differ.
@@ -227,6 +229,7 @@ impl ListOp {
                         counted,
                         walks: Vec::new(),
                         answer_count: 0,
+                        must_reread_homes: false,
                         known: None,
                         settling: None,
                     });
@@ -262,22 +265,12 @@ impl ListOp {
         if !self.asked.is_empty() {
             return self.next_wake(step);
         }
-        if self.resume_deferred() {
-            self.id = step.new_op();
-            self.send_questions(step);
-            return self.next_wake(step);
-        }
         if self.fetch.iter().any(|fetch| fetch.answer_count < fetch.copies.len()) {
             return self.ask_others(step);
         }
-        let kind = self.kind();
-        for (at, fetch) in self.fetch.iter_mut().enumerate() {
-            if fetch.needs_questions(kind) {
-                fetch
-                    .copies
-                    .iter()
-                    .for_each(|copy| self.asked.entry(*copy).or_default().push(at));
-            }
+        self.ask_homes_again(step);
+        if self.asked.is_empty() {
+            self.ask_about_differences();
         }
         if !self.asked.is_empty() {
             self.id = step.new_op();
@@ -289,6 +282,32 @@ impl ListOp {
         }
         self.end_fetch(step);
         self.advance(step)
+    }
+
+    /// Repeats the last stage on the homes of each shard for which a hint holder has answered. A home may have answered
+    /// before a handoff, and the holder after it had removed its hint (rule Q4).
+    fn ask_homes_again(&mut self, step: &CoordinatorStep<'_>) {
+        for at in 0..self.fetch.len() {
+            if core::mem::take(&mut self.fetch[at].must_reread_homes) {
+                for copy in &self.fetch[at].copies {
+                    if self.is_home(step, at, *copy) {
+                        self.asked.entry(*copy).or_default().push(at);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Queries all copies of each shard about the keys whose versions differ between them.
+    fn ask_about_differences(&mut self) {
+        let kind = self.kind();
+        for (at, fetch) in self.fetch.iter_mut().enumerate() {
+            if fetch.needs_questions(kind) {
+                for copy in &fetch.copies {
+                    self.asked.entry(*copy).or_default().push(at);
+                }
+            }
+        }
     }
 
     /// Scans this node's copy of one shard of the current fetch.
@@ -383,7 +402,6 @@ impl ListOp {
     }
 
     fn send_questions(&mut self, step: &mut CoordinatorStep<'_>) {
-        self.defer_homes(step);
         self.asked_us = step.now().mono_us;
         for (node, fetches) in &self.asked {
             let shards: Vec<ShardCursor> = fetches.iter().map(|at| self.cursor(*at)).collect();
@@ -405,6 +423,7 @@ impl ListOp {
         let by_home = self.is_home(step, at, from);
         let fetch = &mut self.fetch[at];
         fetch.answer_count += 1;
+        fetch.must_reread_homes |= !by_home;
         match rows {
             // The replica's rows match the digest of the first scan, so there is nothing to merge.
             ShardRows::Same => {}

@@ -1,11 +1,10 @@
 //! A listing that has every write that was acknowledged before it began, or names the members that may hide one (rule M11).
 //!
 //! A survey first asks all members for which partitions they hold hints, so that only those members are walked. The
-//! listing then asks all homes of each shard, and in each stage asks the holders of hints before the homes.
+//! listing then asks all homes of each shard, and those holders of hints.
 //! A plain listing that cannot reach R homes of a shard is carried out in the same way (rule Q6).
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
@@ -30,8 +29,6 @@ pub(crate) enum OnGap {
 /// The additional state of a listing that is a whole read.
 pub(super) struct WholeListing {
     survey: HintSurvey,
-    /// The requests to homes that are deferred until the hint holders have answered.
-    deferred: BTreeMap<NodeId, Vec<usize>>,
     gap: ReadGap,
     on_gap: OnGap,
 }
@@ -48,7 +45,6 @@ impl ListOp {
             }
             self.whole = Some(Box::new(WholeListing {
                 survey,
-                deferred: BTreeMap::new(),
                 gap: ReadGap::default(),
                 on_gap,
             }));
@@ -69,8 +65,7 @@ impl ListOp {
         next.begin_whole(step, OnGap::RequireProof);
     }
 
-    /// The members that a whole listing queries about a shard. The first home scans before the hint holders do, so it
-    /// is queried a second time if there are any hint holders.
+    /// The members that a whole listing queries about a shard: its homes, and then the holders of its hints.
     pub(super) fn all_copies_of(&self, step: &CoordinatorStep<'_>, shard: usize) -> Result<Vec<NodeId>, ReadFault> {
         let (settings, partition) = (&self.list.settings, self.partitions[shard]);
         let mut members = possible_holders(step, settings, partition);
@@ -90,42 +85,8 @@ impl ListOp {
         require_home(step, settings, partition, &copies)?;
         copies.sort_by_key(|node| (step.is_unresponsive(*node), step.distance_to(*node)));
         holders.retain(|node| (self.whole.iter()).any(|whole| whole.survey.holds_hints(*node, partition)));
-        if !holders.is_empty() {
-            holders.push(copies[0]);
-        }
         copies.extend(holders);
         Ok(copies)
-    }
-
-    /// Makes a listing that is a whole read defer its requests to homes until the holders of hints have answered.
-    pub(super) fn defer_homes(&mut self, step: &CoordinatorStep<'_>) {
-        let Some(mut whole) = self.whole.take() else { return };
-        let [mut first, mut second]: [BTreeMap<NodeId, Vec<usize>>; 2] = Default::default();
-        for (node, mut fetches) in core::mem::take(&mut self.asked) {
-            fetches.dedup();
-            for at in fetches {
-                let stage = if self.is_home(step, at, node) {
-                    &mut second
-                } else {
-                    &mut first
-                };
-                stage.entry(node).or_default().push(at);
-            }
-        }
-        (self.asked, whole.deferred) = if first.is_empty() {
-            (second, first)
-        } else {
-            (first, second)
-        };
-        self.whole = Some(whole);
-    }
-
-    /// Resumes the listing's requests to homes, which waited for the holders of hints. Returns whether there are any.
-    pub(super) fn resume_deferred(&mut self) -> bool {
-        if let Some(whole) = &mut self.whole {
-            self.asked = core::mem::take(&mut whole.deferred);
-        }
-        !self.asked.is_empty()
     }
 
     /// Whether a member that has timed out must be retried, because the whole listing could miss a write without it.
