@@ -104,7 +104,7 @@ pub struct VersionsTruth {
     /// The members that have ever stored a version as its home.
     pub holders: BTreeMap<VersionId, BTreeSet<NodeIx>>,
     /// When a member's scan last ended among the versions of each key.
-    pub scans_cut_us: BTreeMap<String, u64>,
+    pub scans_cut_us: BTreeMap<ObjectKey, u64>,
 }
 
 impl VersionsTruth {

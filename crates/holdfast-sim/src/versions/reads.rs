@@ -198,7 +198,7 @@ pub(super) fn listed(
         }
         if !listing.by_stand_ins && !bucket.is_doomed {
             monitor.coverage.add(Situation::VersionsListed, records.len() as u64);
-            let was_cut = truth(monitor).scans_cut_us.get(name) >= Some(&begun_us);
+            let was_cut = truth(monitor).scans_cut_us.get(&key) >= Some(&begun_us);
             let is_one_scan = listing.pages == 1 && !was_cut;
             let verdict = check_key(
                 truth(monitor).key(&key),

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::types::fingerprint::Digest;
+use holdfast_core::types::ids::ObjectKey;
 use holdfast_core::types::place::{Place, after_prefix, seek_key};
 use holdfast_core::types::storage::{Space, Storage, Visit};
 use holdfast_core::wire::format::hint::decode_hint;
@@ -34,7 +35,7 @@ pub(super) struct AskedWalk {
     shards: Vec<ShardCursor>,
 }
 
-/// The requests for records, by member, coordinator and operation.
+/// The requests for scans, by member, coordinator and operation.
 pub(super) type AskedWalks = BTreeMap<(usize, usize, OpId), AskedWalk>;
 
 impl World {
@@ -43,7 +44,7 @@ impl World {
         let (limit, lowered_max) = match message {
             Message::List { op, walk, shards } => {
                 let known = self.rules.walks.get(&(to, from, *op));
-                if walk.kind == WalkKind::Records && known.is_none_or(|known| known.shards != *shards) {
+                if known.is_none_or(|known| known.shards != *shards) {
                     let (since_us, walk, shards) = (self.now_us, walk.clone(), shards.clone());
                     let asked = AskedWalk { since_us, walk, shards };
                     self.rules.walks.insert((to, from, *op), asked);
@@ -64,16 +65,20 @@ impl World {
         let Message::ListReply { op, result: Ok(scans) } = message else {
             return;
         };
+        let Some(asked) = self.rules.walks.get(&(from, to, *op)) else {
+            return;
+        };
         for scan in scans {
             if let (ShardRows::Rows { end, .. }, Some(versions)) = (scan, &mut monitor.versions)
                 && let WalkEnd::Within(key, _) = end
             {
-                versions.scans_cut_us.insert(key.clone(), self.now_us);
+                let (bucket, key) = (asked.walk.bucket, key.clone());
+                versions.scans_cut_us.insert(ObjectKey { bucket, key }, self.now_us);
             }
         }
-        let Some(asked) = self.rules.walks.get(&(from, to, *op)) else {
+        if asked.walk.kind != WalkKind::Records {
             return;
-        };
+        }
         for (cursor, scan) in asked.shards.iter().zip(scans) {
             let (rows, end) = match (scan, &cursor.known) {
                 (ShardRows::Rows { rows, end }, _) => (rows.as_slice(), end),
