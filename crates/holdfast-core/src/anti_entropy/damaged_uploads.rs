@@ -14,6 +14,7 @@ use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::merge_values;
 use crate::replica::step::{About, Step};
 use crate::types::ids::NodeId;
+use crate::types::member::facts::Trust;
 use crate::types::place::{Place, after_key};
 use crate::wire::load::Load;
 use crate::wire::message::{Message, MultipartRange, MultipartRow, OpId, Refusal};
@@ -101,14 +102,16 @@ impl Operation<AntiEntropyLayer> for UploadRepairOp {
     }
 
     fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
-        // A home whose row is damaged too counts as read, because both repairs would otherwise wait for each other.
-        let Message::ReadMultipartReply {
-            result: result @ (Ok(_) | Err(Refusal::Damaged)),
-            ..
-        } = message
-        else {
+        let Message::ReadMultipartReply { result, .. } = message else {
             return self.finish(step);
         };
+        match &result {
+            // A home whose row is damaged too counts as read, because both repairs would otherwise wait for each other.
+            Ok(_) | Err(Refusal::Damaged) => {}
+            // So does a home that has lost its rows, because its refill waits for this repair (rule S2).
+            Err(Refusal::Abstains) if step.disk().trust_of(from) == Some(Trust::Filling) => {}
+            Err(_) => return self.finish(step),
+        }
         for theirs in result.into_iter().flatten().flat_map(|(rows, _)| rows) {
             if let Some(merged) = merge_values(self.row.space, Some(&self.row.value), &theirs.value) {
                 self.row.value = merged;

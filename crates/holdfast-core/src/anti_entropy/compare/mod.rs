@@ -322,7 +322,12 @@ impl CompareOp {
             }
             // This range is damaged on the peer, which fetches records by itself. Which rows of uploads and parts it
             // lacks is unknown, so it is sent all of them.
-            Err(Refusal::Damaged) if matches!(self.what(), Some(ComparisonSubject::Rows(space)) if space != Space::Rows) => {
+            Err(Refusal::Damaged) if matches!(self.what(), Some(ComparisonSubject::Rows(space)) if space != Space::Rows) =>
+            {
+                // The damage also hides which rows this node lacks, so the comparison cannot count for a refill (rule S2).
+                if step.disk().trust().is_filling() {
+                    self.missing = None;
+                }
                 self.push_all(step, &range, own)
             }
             Err(refusal) => {
