@@ -8,20 +8,19 @@ use crate::coordinators::get::{GetOp, OwnRead};
 use crate::coordinators::half::read_tally;
 use crate::replica::step::Step;
 use crate::stand_ins::StandIns;
-use crate::types::ids::NodeId;
 use crate::wire::operation::Progress;
 
 impl GetOp {
-    /// Notes that `holder` has shown its hint for the key, or that it has none. A stand-in that counts among the R needs
-    /// no second read of the homes, because a survey of hints orders that get's reads (rule Q6).
-    pub(super) fn note_holder_reply(&mut self, holder: NodeId) {
-        self.must_reread_homes |= self.asks_others && self.tally.get(holder).is_none();
+    /// Whether a handoff may have passed unseen. A get without R homes needs no second read, because its survey of hints
+    /// has made it wait for the holders first (rule Q6).
+    pub(super) fn must_reread_homes(&self) -> bool {
+        self.has_late_holder && self.tally.is_met_by_homes()
     }
 
     /// Keeps the hint holders' replies, and queries the homes again. Holders that are still silent are queried again too.
     pub(super) fn reread_homes(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         (self.id, self.own, self.own_digest) = (step.new_op(), None, None);
-        (self.begun_us, self.asks_others, self.must_reread_homes) = (step.now().mono_us, false, false);
+        (self.begun_us, self.asks_others, self.has_late_holder) = (step.now().mono_us, false, false);
         self.tally = read_tally(step, self.place.partition, &self.settings);
         self.stand_ins = StandIns::default();
         self.copies.retain(|(node, _)| self.tally.get(*node).is_none());

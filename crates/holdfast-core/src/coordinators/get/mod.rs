@@ -99,7 +99,7 @@ pub(crate) struct GetOp {
     /// Whether the get delays its requests to the homes until the hint holders that its survey found have answered.
     defers_homes: bool,
     /// Whether a hint holder has answered since the homes were queried, so that their replies may predate its handoff.
-    must_reread_homes: bool,
+    has_late_holder: bool,
 }
 
 /// What a get reads from this node's disk: a home's copy of the key, or a stand-in's hint.
@@ -146,7 +146,7 @@ impl GetOp {
             survey: None,
             shown_before_survey: Context::new(),
             defers_homes: false,
-            must_reread_homes: false,
+            has_late_holder: false,
         }
     }
 
@@ -157,7 +157,7 @@ impl GetOp {
 
     fn begin(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.begun_us = step.now().mono_us;
-        (self.loading, self.asks_others, self.must_reread_homes) = (None, false, false);
+        (self.loading, self.asks_others, self.has_late_holder) = (None, false, false);
         if self.survey.is_some() {
             // Look up the homes again, because the layout may have changed during the survey of hints.
             self.tally = read_tally(step, self.place.partition, &self.settings);
@@ -369,7 +369,7 @@ impl GetOp {
         if self.needs_survey(step) {
             return self.begin_survey(step);
         }
-        if self.must_reread_homes {
+        if self.must_reread_homes() {
             return self.reread_homes(step);
         }
         let Some(version) = self.choose_version(step) else {
@@ -515,9 +515,7 @@ impl Operation<CoordinatorLayer> for GetOp {
 
     fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
         if let Message::ReadReply { result, .. } = message {
-            if self.holders.asked().contains(&from) {
-                self.note_holder_reply(from);
-            }
+            self.has_late_holder |= self.asks_others && result.is_ok() && self.holders.asked().contains(&from);
             self.note(step, from, result);
         }
         self.judge(step)
@@ -535,7 +533,7 @@ impl Operation<CoordinatorLayer> for GetOp {
             (_, Err(error)) => self.note_own(step.me(), Err(error)),
             (Some(OwnRead::Copy), Ok(())) => self.read_own_copy(step),
             (Some(OwnRead::Hint), Ok(())) => {
-                self.note_holder_reply(step.me());
+                self.has_late_holder |= self.asks_others;
                 self.read_own_hint(step);
             }
             (None, Ok(())) => {}
