@@ -22,7 +22,7 @@ pub(crate) const PART_OF_OBJECT: u16 = 0;
 
 /// The first key in [`crate::types::storage::Space::Dead`] of the rows that list the bodies which absent members must
 /// still remove (rule X1). No partition has such a number.
-pub(crate) const OWED_PREFIX: [u8; 2] = [0xff, 0];
+pub const OWED_PREFIX: [u8; 2] = [0xff, 0];
 
 /// A *note* of garbage, stored in [`crate::types::storage::Space::Dead`]: a body that a sibling or a closed upload left
 /// behind on this home.

@@ -8,6 +8,7 @@ use crate::coordinators::get::{GetOp, OwnRead};
 use crate::coordinators::half::read_tally;
 use crate::replica::step::Step;
 use crate::stand_ins::StandIns;
+use crate::types::quorum::Vote;
 use crate::wire::operation::Progress;
 
 impl GetOp {
@@ -27,9 +28,15 @@ impl GetOp {
         if let Some(asked) = &mut self.versions {
             asked.answers.retain(|(node, _)| self.tally.get(*node).is_none());
         }
-        if self.loading.take() == Some(OwnRead::Hint) {
-            self.load_own(step, OwnRead::Hint);
+        let Some(unfinished) = self.loading.take() else {
+            return self.read_homes(step);
+        };
+        // This node's disk has already timed out in this get, so other nodes are queried without waiting for it again.
+        self.load_own(step, unfinished);
+        if unfinished == OwnRead::Copy {
+            self.tally.set(step.me(), Vote::Asked);
+            self.ask_needed(step, 1);
         }
-        self.read_homes(step)
+        self.ask_others(step)
     }
 }
