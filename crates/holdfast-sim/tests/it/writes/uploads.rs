@@ -9,6 +9,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::garbage::GcRequest;
 use holdfast_core::types::ids::{PartId, UploadId};
+use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::rows::decode_upload;
 use holdfast_core::wire::message::Message;
@@ -147,6 +148,58 @@ fn a_node_that_refills_its_disk_fetches_rows_of_uploads() {
         cluster.pass_ms(4 * MESSAGE_LIFE_MS);
         has_row(cluster, b)
     });
+}
+
+/// A damaged row hid its neighbour, the last copy of another upload, from a refill. The refill ended all the same, and
+/// two of three homes then denied that upload. It now waits for the repair, which must not wait for it in turn (rule S2).
+#[test]
+fn a_refill_ends_only_with_the_upload_that_a_damaged_row_has_hidden() {
+    let (mut cluster, [a, b, c, d]) = four_nodes_with_bucket(None);
+    let neighbour = UploadId(UPLOAD.0 - 1);
+    let step = UploadStep::Create {
+        id: neighbour,
+        headers: Vec::new(),
+        initiator: String::new(),
+    };
+    assert_eq!(cluster.ask(a, upload(settings(2), step)), Answer::UploadCreated);
+    cluster.settle();
+    cluster.isolate(c);
+    create(&mut cluster, a, settings(2));
+    cluster.pass_ms(MESSAGE_LIFE_MS);
+    for other in [a, b, d] {
+        cluster.join(other, c);
+    }
+    let row_on =
+        |cluster: &SmallCluster, at: usize, id| cluster.nodes[at].1.get(Space::Uploads, &place("k").upload_key(id));
+    assert!(matches!(row_on(&cluster, c, neighbour), Ok(Some(_))));
+    assert_eq!(row_on(&cluster, c, UPLOAD), Ok(None));
+
+    // A start reads all rows, so the node knows of its damage before the first comparison.
+    assert!(
+        cluster.nodes[a]
+            .1
+            .corrupt(Space::Uploads, &place("k").upload_key(neighbour))
+    );
+    cluster.restart(a);
+    cluster.wipe(b, true);
+    cluster.loses_comparisons = false;
+    let mut waited_ms = 0;
+    while cluster.nodes[b].0.trust() != Trust::Sound {
+        assert!(
+            waited_ms < 30 * MINUTE_MS,
+            "the refill and the repair wait for each other"
+        );
+        cluster.pass_ms(2_000);
+        waited_ms += 2_000;
+    }
+    assert!(
+        matches!(row_on(&cluster, b, UPLOAD), Ok(Some(_))),
+        "the refill has ended without the upload"
+    );
+    assert!(
+        matches!(row_on(&cluster, a, neighbour), Ok(Some(_))),
+        "the damaged row is not repaired"
+    );
 }
 
 /// All homes had agreed to remove a closed upload. Then its row was damaged on one of them, which
