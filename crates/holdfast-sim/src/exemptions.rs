@@ -61,8 +61,9 @@ pub enum Exemption {
     EarlierGoodbyeHeard,
     /// `GarbageRemoved`: a wrong clock has dated a tombstone in the future, so it is not old enough (rule G3).
     TombstoneFromFuture,
-    /// `GarbageRemoved`: no remaining disk has replaced this object as a home since a disk that named it was lost, so none
-    /// must have a note of its chunks. The sweep finds them after their commit deadline, which lies beyond the run (rule D10).
+    /// `GarbageRemoved`: no remaining disk has replaced this object as a home since a disk that named it, or held its owed
+    /// removal (rule X1), was lost. So none must have a note of its chunks. The sweep finds them after their commit
+    /// deadline, which lies beyond the run (rule D10).
     UnnotedGarbageAwaitsSweep,
     /// `GarbageRemoved`: the network delayed the write of a chunk for longer than a whole collection takes, which is over an
     /// hour in a real cluster. The sweep finds that chunk after its commit deadline (rule D10).

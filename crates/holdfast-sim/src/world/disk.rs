@@ -7,11 +7,13 @@ use bytes::Bytes;
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::erasure::{Piece, PieceBody, PieceChecksums, PieceId, PieceRange};
+use holdfast_core::types::garbage::OWED_PREFIX;
 use holdfast_core::types::ids::{ChunkId, NodeId, PartId, Partition};
 use holdfast_core::types::place::{Place, after_prefix, shard_prefix};
 use holdfast_core::types::storage::{
     Batch, ChunkHeader, ChunkToken, IndexEntry, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
 };
+use holdfast_core::wire::format::garbage::decode_garbage;
 use holdfast_core::wire::format::hint::{decode_owed, row_in_hint};
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::format::rows::{decode_manifest, decode_part};
@@ -149,6 +151,16 @@ impl RecordingDisk {
         let uploaded = (self.store.rows(Space::Parts)).filter_map(|(_, row)| Some(decode_part(row).ok()?.part.part));
         let committed = manifests.flat_map(|manifest| manifest.parts).map(|part| part.id);
         committed.chain(uploaded).collect()
+    }
+
+    /// The parts that this disk's node has collected, and that absent members must still remove (rule X1).
+    pub(super) fn owed_parts(&self) -> BTreeSet<PartId> {
+        let notes = (self.store.rows(Space::Dead)).filter(|(key, _)| key.starts_with(&OWED_PREFIX));
+        let bodies = notes.filter_map(|(_, note)| decode_garbage(note).ok());
+        bodies
+            .flat_map(|body| body.manifest.parts)
+            .map(|part| part.id)
+            .collect()
     }
 
     /// Notes the parts of a body that goes while its record stays. In a handover the record goes, too.

@@ -91,8 +91,13 @@ impl World {
         self.note_lost_pieces(monitor, member);
         // The other homes may have dropped their notes of these parts, because this one still named them (rule D10).
         let named = self.members[member].disk.named_parts();
+        // An owed removal lies on the collector's disk alone, so only the sweep finds its chunks now (rules D10, X1).
+        let owed = self.members[member].disk.owed_parts();
         for other in &mut self.members {
-            other.disk.replaced_parts.retain(|part| !named.contains(part));
+            other
+                .disk
+                .replaced_parts
+                .retain(|part| !named.contains(part) && !owed.contains(part));
         }
         let of = &mut self.members[member];
         let pieces = store.pieces().map(|piece| piece.id());
