@@ -1,7 +1,8 @@
 //! Keeps a get from missing a write that a handoff moves from a stand-in to a home while the get runs (rule Q3).
 //!
 //! A home may answer before the handoff, and the stand-in after it has removed its hint. So the homes' replies count only
-//! if they were requested after the last reply of a hint holder.
+//! if they were requested after the last reply of a hint holder. A get asks the holders first. If one of them answers
+//! only after its timeout, the get reads the homes again.
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::get::{GetOp, OwnRead};
@@ -12,6 +13,24 @@ use crate::types::quorum::Vote;
 use crate::wire::operation::Progress;
 
 impl GetOp {
+    /// Queries the hint holders, and defers the homes until they have answered. Usually there are no holders.
+    pub(super) fn ask_holders_first(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        (self.defers_homes, self.asked_us) = (true, step.now().mono_us);
+        self.ask_holders(step);
+        self.judge(step)
+    }
+
+    /// Continues with the homes although a hint holder is silent, unless the get needs that holder for a proof (rule Q6).
+    pub(super) fn holders_timed_out(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if self.survey.is_some() {
+            self.hedges += 1;
+            self.ask_holders(step);
+            return self.next_wake(step);
+        }
+        step.note_unanswered(self.holders.asked(), self.asked_us);
+        self.read_own_hint_and_homes(step)
+    }
+
     /// Whether a handoff may have passed unseen. A get without R homes needs no second read, because its survey of hints
     /// has made it wait for the holders first (rule Q6).
     pub(super) fn must_reread_homes(&self) -> bool {

@@ -2,7 +2,7 @@
 //!
 //! This node's own copy counts if this node is a home. The other homes get its digest, so that an equal copy, which is
 //! the usual case, costs a few dozen bytes. Nodes that hold hints for the partition are asked as well, but do not count
-//! among the R (`hint_holders.rs`). After their replies the homes are read again (`handoffs.rs`).
+//! among the R (`hint_holders.rs`). They are asked before the homes (`handoffs.rs`).
 //!
 //! The local copy is loaded first. If this node's disk is slow, other homes are asked instead, as for any slow home.
 //!
@@ -96,7 +96,7 @@ pub(crate) struct GetOp {
     survey: Option<Box<HintSurvey>>,
     /// The writes that the get had seen in replies before it surveyed the members for hints.
     shown_before_survey: Context,
-    /// Whether the get delays its requests to the homes until the hint holders that its survey found have answered.
+    /// Whether the get delays its requests to the homes until the hint holders have answered.
     defers_homes: bool,
     /// Whether a hint holder has answered since the homes were queried, so that their replies may predate its handoff.
     has_late_holder: bool,
@@ -161,7 +161,8 @@ impl GetOp {
         if self.survey.is_some() {
             // Look up the homes again, because the layout may have changed during the survey of hints.
             self.tally = read_tally(step, self.place.partition, &self.settings);
-            return self.ask_surveyed_holders(step);
+            self.holders = self.surveyed_holders(step);
+            return self.ask_holders_first(step);
         }
         self.holders = HintHolders::of(step, self.place.partition, self.settings.copies());
         let likely = likely_holders(step, &self.settings, self.place.partition);
@@ -171,11 +172,11 @@ impl GetOp {
                 self.holders.guess(node);
             }
         }
-        self.read_own_hint_and_homes(step)
+        self.ask_holders_first(step)
     }
 
     fn read_own_hint_and_homes(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.defers_homes = false;
+        (self.defers_homes, self.begun_us) = (false, step.now().mono_us);
         if self.tally.get(step.me()).is_none()
             && step.hints().index().are_of(self.place.partition)
             && !step.is_planted(Planted::OwnHintUnread)
@@ -515,7 +516,7 @@ impl Operation<CoordinatorLayer> for GetOp {
 
     fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
         if let Message::ReadReply { result, .. } = message {
-            self.has_late_holder |= self.asks_others && result.is_ok() && self.holders.asked().contains(&from);
+            self.has_late_holder |= !self.defers_homes && result.is_ok() && self.holders.asked().contains(&from);
             self.note(step, from, result);
         }
         self.judge(step)
@@ -553,9 +554,7 @@ impl Operation<CoordinatorLayer> for GetOp {
             return Progress::Done;
         }
         if self.defers_homes {
-            self.hedges += 1;
-            self.ask_holders(step);
-            return self.next_wake(step);
+            return self.holders_timed_out(step);
         }
         if !self.asks_others {
             // This node's disk is slow, so query one more home instead, unless all disks are equally congested.

@@ -16,8 +16,7 @@ impl GetOp {
     pub(super) fn waits_for_holders(&self, step: &CoordinatorStep<'_>) -> bool {
         let homes = || self.tally.with(Vote::Asked).filter(|_| self.asks_all_homes);
         let own_hint = (self.loading == Some(OwnRead::Hint)).then(|| step.me());
-        let holders = || self.holders.asked().iter().copied().chain(own_hint);
-        let awaited = || homes().chain(holders());
+        let awaited = || homes().chain(self.holders.asked().iter().copied()).chain(own_hint);
         let waited_us = step.now().mono_us.saturating_sub(self.asked_us);
         if self.asks_all_homes
             && awaited().any(|node| !step.membership().is_long_silent(step.now(), node))
@@ -26,9 +25,9 @@ impl GetOp {
             return step.layouts().is_behind()
                 || step.now().mono_us < holders_deadline_us(self.asked_us, self.deadline_us);
         }
-        // Do not wait for this node's own copy: its disk already had its time before other nodes were queried.
+        // This node's own copy and the other hint holders already had their time before the homes were queried.
         let is_prompt = |home| home != step.me() && !step.is_unresponsive(home);
-        (holders().next().is_some() || homes().any(is_prompt)) && waited_us < hedge_us(step)
+        (own_hint.is_some() || homes().any(is_prompt)) && waited_us < hedge_us(step)
     }
 
     /// Fails the get if a stand-in has sent its hint in an expired reply. That stand-in's clock is far behind, so it

@@ -73,16 +73,13 @@ impl GetOp {
         }
     }
 
-    /// Queries the members that, according to the survey, hold hints for the key's partition.
-    pub(super) fn ask_surveyed_holders(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+    /// The members that, according to the survey, hold hints for the key's partition.
+    pub(super) fn surveyed_holders(&self, step: &CoordinatorStep<'_>) -> HintHolders {
         let partition = self.place.partition;
         let holds = |node: &NodeId| self.survey.iter().any(|survey| survey.holds_hints(*node, partition));
         let members = step.layout().members().iter().map(|member| member.id);
         let holders = members.filter(|node| self.tally.get(*node).is_none() && step.is_up(*node));
-        self.holders = HintHolders::asking(holders.filter(holds).collect());
-        self.defers_homes = true;
-        self.ask_holders(step);
-        self.judge(step)
+        HintHolders::asking(holders.filter(holds).collect())
     }
 
     /// The error with which the get fails if its merged record may be outdated. A client that believes a wrong *not
