@@ -18,7 +18,6 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
-use tracing_subscriber::fmt::time::SystemTime;
 
 use crate::config::{LogFormat, ServerConfig};
 use output::LogOutput;
@@ -39,14 +38,10 @@ pub fn start(config: &ServerConfig) -> Result<(), Failure> {
     let output = LogOutput::start().map_err(|error| Failure::io("threads cannot be started", &error))?;
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_timer(SystemTime)
+        .with_timer(write_time as fn(&mut Writer<'_>) -> fmt::Result)
         .with_ansi(std::io::stderr().is_terminal());
     let started = match config.log_format {
-        LogFormat::Plain => lines
-            .with_writer(output)
-            .fmt_fields(EscapedFields)
-            .with_timer(write_time as fn(&mut Writer<'_>) -> fmt::Result)
-            .try_init(),
+        LogFormat::Plain => lines.with_writer(output).fmt_fields(EscapedFields).try_init(),
         LogFormat::Json => lines
             .with_writer(EscapedJson(output))
             .json()
@@ -63,7 +58,7 @@ pub fn start(config: &ServerConfig) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes a log line's timestamp in the format of [`SystemTime`], at a fraction of its cost.
+/// Writes a log line's timestamp in the format of `tracing_subscriber`'s own timer, at a fraction of its cost.
 fn write_time(line: &mut Writer<'_>) -> fmt::Result {
     write!(line, "{:.6}", jiff::Timestamp::now())
 }
