@@ -1,7 +1,8 @@
 """The CPU of six directories with the code 4+2, beside that of MinIO with the same. Garage and SeaweedFS take part if they are installed.
 
-The stores take turns on fresh servers. Each is loaded with its keys, and runs every step for 3 s with unsigned payloads. A step with
-large bodies writes at most 1 GiB. The page gets the median of each store's rounds, and the terminal the median of each round's ratio.
+The stores take turns on fresh servers. Each rests for 15 s, is loaded with its keys, and runs every step for 3 s with unsigned payloads.
+A step with large bodies writes at most 1 GiB. The page gets the median of each store's rounds, and the terminal the median of each
+round's ratio.
 
 **Weak**: the generator repeats a few bodies, which Garage stores only once.
 """
@@ -22,7 +23,7 @@ from scale.erasure import CODE, start
 from scale.figures import Cell, Figure, Table
 from scale.many_disks import require_minio
 from scale.peers import garage, seaweedfs
-from scale.servers import Options, Servers, scratch
+from scale.servers import Options, Servers, await_steady_state, scratch
 
 STEP_SECONDS = 3
 # The turns of the last two take longest.
@@ -80,6 +81,7 @@ def take_turns(options: Options, stores: dict[str, Start]) -> dict[str, Rounds]:
             if number >= ROUNDS[name]:
                 continue
             with scratch() as data, stores[name](options, data) as servers:
+                await_steady_state(options)
                 generator = [*servers.generator, "--unsigned-payload"]
                 rounds[name].append(compare.measure_running(generator, list(STEPS), 1 if options.quick else STEP_SECONDS, KEYS[name]))
             os.sync()

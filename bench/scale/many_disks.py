@@ -19,7 +19,7 @@ import compare
 
 from scale.cpu import LARGE_STEPS, SMALL_STEPS, Rounds, ratio
 from scale.figures import Cell, Figure, Skipped, Table
-from scale.servers import Options, Servers, cpu_ms, launchers, minio, scratch
+from scale.servers import Options, Servers, await_steady_state, cpu_ms, launchers, minio, scratch
 
 DISK_COUNTS = (4, 12)
 ROUNDS, STEP_SECONDS = 3, 3
@@ -48,6 +48,7 @@ def against_minio(options: Options) -> Iterator[Figure]:
             # The order alternates, so that a drift of the machine's speed favours neither.
             for start, rounds in reversed(turns) if number % 2 else turns:
                 with scratch() as data, start(options, data, disks) as servers:
+                    await_steady_state(options)
                     rounds.append(compare.measure_running(servers.generator, SMALL_STEPS + LARGE_STEPS, STEP_SECONDS))
                 # The next turn shall not pay for the removal of these files.
                 os.sync()

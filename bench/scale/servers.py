@@ -25,6 +25,8 @@ MINIO_DRIVES = 4
 PORT_BASES = range(30_000, 32_700, 100)
 PORTS_PER_NODE = 10
 WARNINGS_SHOWN = 100
+# A member counts as just returned for this long after its start (rule Q3).
+JUST_RETURNED_S = 15
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 # One step of the load generator's JSON report.
@@ -271,6 +273,11 @@ def until(condition: Callable[[], bool], within_s: float = 600, every_s: float =
         if time.monotonic() > deadline:
             raise RuntimeError(f"{condition.__name__} did not hold within {within_s} s")
         time.sleep(every_s)
+
+
+def await_steady_state(options: Options) -> None:
+    """Waits until fresh servers no longer look for writes that they may have missed. Until then a get sends thrice the messages."""
+    time.sleep(0 if options.quick else JUST_RETURNED_S)
 
 
 def cpu_ms(step: Step) -> float:
