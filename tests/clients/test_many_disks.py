@@ -10,13 +10,14 @@ import shutil
 import signal
 import subprocess
 import sys
+import urllib.request
 from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
 from fixtures.cluster import until
-from fixtures.machine import contents, is_running, state_of
-from fixtures.site import PROGRESS_S_MAX
+from fixtures.machine import ADMIN_TOKEN, contents, is_running, state_of
+from fixtures.site import HTTP, PROGRESS_S_MAX
 from fixtures.traffic import BUCKET, Connection, connect_to_each, new_traffic
 
 SHARED = "--allow-shared-disk"
@@ -62,6 +63,50 @@ def test_one_command_serves_all_disks_and_a_dead_worker_takes_nothing_along(new_
     assert others.items() <= machine.workers().items(), "a healthy worker was restarted"
     machine.stop()
     assert not any(map(is_running, others.values()))
+
+
+def test_workers_read_fragments_without_messages_and_survive_a_damaged_or_frozen_one(new_machine, work):
+    machine, paths = new_machine(), directories(work, "a", 4)
+    machine.start(paths, SHARED)
+    machine.holdfast("cluster", "erasure", "2+2", "--yes")
+    body = random.Random(1).randbytes(32 << 20)
+    machine.s3().create_bucket(Bucket="coded")
+    machine.s3().put_object(Bucket="coded", Key="video", Body=body)
+    members = machine.wait_for_paths(paths)
+    rest = members[paths[0]]["rest"]
+
+    def received_bytes():
+        return sum(link["received_bytes"] for link in machine.get("/v1/stats", rest)["links"])
+
+    def download():
+        """Reads the object through the first worker, and returns how many bytes came to it as messages."""
+        before = received_bytes()
+        request = urllib.request.Request(f"{rest}/v1/buckets/coded/objects/video", headers={"Authorization": f"Bearer {ADMIN_TOKEN}"})
+        with HTTP.open(request, timeout=PROGRESS_S_MAX) as answer:
+            assert answer.read() == body
+        return received_bytes() - before
+
+    def damage_data_fragments(path):
+        """Flips a bit of each data fragment in a directory, and returns how many there are."""
+        count = 0
+        for segment in path.rglob("*.seg"):
+            stored = segment.read_bytes()
+            places = [stored.find(body[start : start + 64]) for start in range(0, len(body), 2 << 20)]
+            with segment.open("r+b") as file:
+                for place in filter(lambda place: place >= 0, places):
+                    count += os.pwrite(file.fileno(), bytes([stored[place] ^ 1]), place)
+        return count
+
+    until(lambda: download() < 1 << 20)
+    damaged = next(path for path in paths[1:] if damage_data_fragments(path))
+    assert download() > 1 << 20
+    until(lambda: download() < 1 << 20)
+
+    frozen = machine.workers()[damaged]
+    os.kill(frozen, signal.SIGSTOP)
+    assert download() > 1 << 20
+    os.kill(frozen, signal.SIGCONT)
+    until(lambda: download() < 1 << 20)
 
 
 @pytest.mark.soak

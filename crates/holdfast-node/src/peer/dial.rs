@@ -226,6 +226,11 @@ async fn carry(
     let bulk_drained = async { while bulk.join_next().await.is_some() {} };
     let sending = async {
         let unix = dial_unix(shared, peer, session).await;
+        let mut reads = JoinSet::new();
+        if unix.is_some() {
+            let (files, peer) = (shared.buffer_files.clone(), peer.clone());
+            reads.spawn(async move { peer.reads.run(&files, session.process).await });
+        }
         send_small_until(writer, unix, &peer.outbox, bulk_drained).await
     };
     tokio::select! {

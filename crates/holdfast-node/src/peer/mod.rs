@@ -30,6 +30,7 @@ mod key_offers;
 mod link_reports;
 mod log_limiter;
 mod member_lists;
+mod neighbour_reads;
 mod node_connections;
 mod outbox;
 mod payload_offset;
@@ -47,6 +48,7 @@ pub use handshake::accept as accept_tls;
 pub use handshake::{HandshakeError, TlsConnection, dial as dial_tls};
 pub(crate) use key_offers::KeyHolder;
 pub use log_limiter::LogLimiter;
+pub use neighbour_reads::OnPieceRead;
 pub use node_connections::{NodeConnections, NodeReceiver};
 pub use outbox::SendOutcome;
 pub use transit::Ticket;
@@ -57,6 +59,7 @@ use crate::tls::{CredentialsError, TlsCredentials, names_node};
 use bytes::Bytes;
 use frame::Lane;
 use futures_util::future::BoxFuture;
+use holdfast_core::types::erasure::PieceRange;
 use holdfast_core::types::ids::{ActorId, NodeId};
 use holdfast_core::wire::link::LinkReport;
 use holdfast_core::wire::message::OpId;
@@ -69,7 +72,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::Instant;
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::task::AbortHandle;
 
 /// Receives messages and connection changes of peers. Called on tokio tasks, so an implementation
@@ -95,6 +98,11 @@ pub trait PeerReceiver: Send + Sync + 'static {
     fn link_report(&self, peer: NodeId, report: LinkReport) {
         let _ = (peer, report);
     }
+    /// Reads a range of this node's disk for another worker of its machine, without waiting for the disk.
+    fn read_piece(&self, _: PieceRange, on_read: OnPieceRead) {
+        on_read(None);
+    }
+
     /// Called right before queued messages are written to a member or a gateway. If it returns `false`, they are dropped.
     fn prepare_to_send(&self) -> bool;
     /// The format level that the layout needs. Members below it are refused (rule L8).
@@ -225,6 +233,7 @@ struct Peer {
     /// member's own address may be a name that outlives this IP address.
     found_at: Mutex<Option<SocketAddr>>,
     outbox: PeerOutbox,
+    reads: neighbour_reads::NeighbourReader,
     /// When the member last acknowledged bytes that were waiting in the send queue, where they may delay a ping.
     backlog_moved: Mutex<Option<Instant>>,
     is_one_way: AtomicBool,
@@ -340,6 +349,7 @@ impl Shared {
                 address: Mutex::new(address),
                 found_at: Mutex::new(None),
                 outbox: self.new_outbox(&self.config.limits),
+                reads: neighbour_reads::NeighbourReader::default(),
                 backlog_moved: Mutex::new(None),
                 is_one_way: AtomicBool::new(false),
                 level: AtomicU16::new(0),
@@ -402,9 +412,18 @@ impl PeerConnections {
         // Sets the members before accepting connections, or one that is already waiting would be refused as unknown.
         shared.set_members(members);
         let mut accepting = vec![tokio::spawn(accept::accept(shared.clone(), listener)).abort_handle()];
-        match shared.config.is_worker.then(|| unix_socket::listen(shared.process)) {
-            Some(Ok(socket)) => {
-                accepting.push(tokio::spawn(unix_socket::accept(shared.clone(), socket)).abort_handle())
+        let listen = || {
+            std::io::Result::Ok((
+                unix_socket::listen(shared.process)?,
+                neighbour_reads::listen(shared.process)?,
+            ))
+        };
+        match shared.config.is_worker.then(listen) {
+            Some(Ok((messages, reads))) => {
+                accepting.push(tokio::spawn(unix_socket::accept(shared.clone(), messages)).abort_handle());
+                let (files, receiver) = (shared.buffer_files.clone(), shared.receiver.clone());
+                let read_piece = move |range, on_read| receiver.read_piece(range, on_read);
+                accepting.push(tokio::spawn(neighbour_reads::accept(reads, files, read_piece)).abort_handle());
             }
             Some(Err(error)) => tracing::warn!(
                 "cannot open a Unix socket: {error}. The workers use TLS instead, which costs more CPU. \
@@ -430,6 +449,13 @@ impl PeerConnections {
             // A receiver that is no member can only be a gateway, which may have disconnected.
             None => self.shared.gateways.send(to, OutgoingMessage::new(head, payload)),
         }
+    }
+
+    /// Begins to read a range from the disk of another worker of this machine. Returns `None` if the member is no such
+    /// worker, or takes no reads now. The channel closes if the read fails.
+    #[must_use]
+    pub fn read_from_neighbour(&self, member: NodeId, range: PieceRange) -> Option<oneshot::Receiver<Bytes>> {
+        self.shared.peer(member)?.reads.read(range)
     }
 
     /// Counts a message that was dropped before it reached the member's queue, because too much was waiting.

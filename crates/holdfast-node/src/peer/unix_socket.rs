@@ -61,8 +61,8 @@ fn require_same_user(stream: &UnixStream) -> io::Result<()> {
 }
 
 /// Connects to a peer's Unix socket. Fails at once if the peer's process runs on another machine.
-async fn connect(process: u128) -> io::Result<UnixStream> {
-    let stream = UnixStream::connect(socket_name(process)).await?;
+pub(super) async fn connect(name: String) -> io::Result<UnixStream> {
+    let stream = UnixStream::connect(name).await?;
     require_same_user(&stream)?;
     socket2::SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_BYTES)?;
     Ok(stream)
@@ -77,7 +77,7 @@ pub(super) struct BufferFiles {
 }
 
 impl BufferFiles {
-    fn own(&self) -> io::Result<(u128, Arc<SharedBuffers>)> {
+    pub(super) fn own(&self) -> io::Result<(u128, Arc<SharedBuffers>)> {
         let mut own = self.own.lock();
         if let Some(buffers) = own.1.upgrade() {
             return Ok((own.0, buffers));
@@ -86,6 +86,37 @@ impl BufferFiles {
         prefer_shared_buffers(&buffers);
         *own = (random_u128(), Arc::downgrade(&buffers));
         Ok((own.0, buffers))
+    }
+
+    /// Passes this process's file and its id to the other side, which calls [`Self::receive`].
+    pub(super) async fn send_own(&self, stream: &mut UnixStream) -> io::Result<Arc<SharedBuffers>> {
+        let (id, buffers) = self.own()?;
+        stream
+            .async_io(Interest::WRITABLE, || send_file(stream, &buffers))
+            .await?;
+        stream.write_u128_le(id).await?;
+        Ok(buffers)
+    }
+
+    /// Maps the file that the other side passes. Returns `None` if it passes none.
+    pub(super) async fn receive(&self, stream: &mut UnixStream) -> io::Result<Option<Arc<SharedBuffers>>> {
+        let Some(file) = stream.async_io(Interest::READABLE, || receive_file(stream)).await? else {
+            return Ok(None);
+        };
+        self.map(stream.read_u128_le().await?, file).map(Some)
+    }
+
+    /// Whether new bodies lie in another file, so that a connection with these buffers would have to copy them.
+    pub(super) fn is_retired(&self, buffers: &Arc<SharedBuffers>) -> bool {
+        !std::ptr::eq(self.own.lock().1.as_ptr(), Arc::as_ptr(buffers))
+    }
+
+    /// Gives later connections a new file, because a buffer of this one may have leaked and is then never reused.
+    pub(super) fn retire(&self, buffers: &Arc<SharedBuffers>) {
+        let mut own = self.own.lock();
+        if std::ptr::eq(own.1.as_ptr(), Arc::as_ptr(buffers)) {
+            own.1 = Weak::new();
+        }
     }
 
     /// Maps another worker's file of shared buffers only once, or its pages would count several times as resident.
@@ -112,7 +143,7 @@ pub(super) struct UnixSender {
 impl UnixSender {
     /// Connects to the worker `process` without shared memory, so all payloads go through the socket.
     pub(super) async fn dial(process: u128, ours: &Hello) -> Result<Self, WireError> {
-        let mut stream = connect(process).await?;
+        let mut stream = connect(socket_name(process)).await?;
         stream.write_u8(0).await?;
         Self::greet(stream, ours).await
     }
@@ -184,12 +215,8 @@ pub(super) struct SharedBufferSender {
 
 impl SharedBufferSender {
     pub(super) async fn dial(files: &Arc<BufferFiles>, process: u128, ours: &Hello) -> Result<Self, WireError> {
-        let mut stream = connect(process).await?;
-        let (id, buffers) = files.own()?;
-        stream
-            .async_io(Interest::WRITABLE, || send_file(&stream, &buffers))
-            .await?;
-        stream.write_u128_le(id).await?;
+        let mut stream = connect(socket_name(process)).await?;
+        let buffers = files.send_own(&mut stream).await?;
         Ok(Self {
             sender: UnixSender::greet(stream, ours).await?,
             files: Arc::clone(files),
@@ -198,9 +225,8 @@ impl SharedBufferSender {
         })
     }
 
-    /// Whether new bodies lie in another file, so that this connection would have to copy them.
     pub(super) fn has_retired_file(&self) -> bool {
-        !std::ptr::eq(self.files.own.lock().1.as_ptr(), Arc::as_ptr(&self.buffers))
+        self.files.is_retired(&self.buffers)
     }
 
     /// Sends one large message. If this future is dropped before it ends, the connection can only be closed.
@@ -234,12 +260,10 @@ impl SharedBufferSender {
     }
 }
 
-/// A leaked shared buffer is never reused, so later connections get a new file.
 impl Drop for SharedBufferSender {
     fn drop(&mut self) {
-        let mut own = self.files.own.lock();
-        if self.may_leak && std::ptr::eq(own.1.as_ptr(), Arc::as_ptr(&self.buffers)) {
-            own.1 = Weak::new();
+        if self.may_leak {
+            self.files.retire(&self.buffers);
         }
     }
 }
@@ -334,26 +358,31 @@ pub(super) fn listen(process: u128) -> io::Result<UnixListener> {
 
 /// Accepts connections until the task is aborted.
 pub(super) async fn accept(shared: Arc<Shared>, listener: UnixListener) {
-    let mut greetings = JoinSet::new();
+    let greet = move |stream| timeout(HANDSHAKE_WITHIN, welcome(shared.clone(), stream));
+    accept_same_user(listener, greet).await;
+}
+
+/// Runs `serve` in a task for each connection of this process's user. Those tasks end when this one is aborted.
+pub(super) async fn accept_same_user<F>(listener: UnixListener, serve: impl Fn(UnixStream) -> F)
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    let mut tasks = JoinSet::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {
             // A failed accept is not logged: the node port reports the likely cause, a lack of descriptors.
             sleep(Duration::from_millis(100)).await;
             continue;
         };
-        while greetings.try_join_next().is_some() {}
+        while tasks.try_join_next().is_some() {}
         if require_same_user(&stream).is_ok() {
-            greetings.spawn(timeout(HANDSHAKE_WITHIN, welcome(shared.clone(), stream)));
+            tasks.spawn(serve(stream));
         }
     }
 }
 
 async fn welcome(shared: Arc<Shared>, mut stream: UnixStream) -> Result<(), WireError> {
-    let file = stream.async_io(Interest::READABLE, || receive_file(&stream)).await?;
-    let buffers = match file {
-        Some(file) => Some(shared.buffer_files.map(stream.read_u128_le().await?, file)?),
-        None => None,
-    };
+    let buffers = shared.buffer_files.receive(&mut stream).await?;
     let stream = BufReader::with_capacity(READ_BUFFER_BYTES, stream);
     let mut receiver = UnixReceiver { stream, buffers };
     let hello = Hello::decode(&receiver.expect(FrameKind::Hello).await?.head)?;

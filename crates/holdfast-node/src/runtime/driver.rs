@@ -26,7 +26,7 @@ use tokio::sync::{oneshot, watch};
 use super::{Core, Inner, StopReason};
 use crate::clock::unix_ms;
 use crate::lease_protocol::is_lease_message;
-use crate::peer::{Hello, PeerReceiver, SendOutcome};
+use crate::peer::{Hello, OnPieceRead, PeerReceiver, SendOutcome};
 use crate::runtime::gateways::messages::adapt_reply;
 use crate::runtime::leases::Requester;
 use crate::runtime::members::address_book::is_moves_message;
@@ -375,6 +375,13 @@ impl PeerReceiver for PeerEvents {
                 ?error,
                 "ignored a message that cannot be decoded; upgrade this node if the member runs a newer version"
             ),
+        }
+    }
+
+    fn read_piece(&self, range: PieceRange, on_read: OnPieceRead) {
+        match self.inner.upgrade() {
+            Some(inner) => inner.read_for_neighbour(range, on_read),
+            None => on_read(None),
         }
     }
 

@@ -1,9 +1,10 @@
-//! Reads copies and data fragments from this node's disk without the core. Also serves the core's own reads from the
-//! page cache without the store's threads.
+//! Reads copies and data fragments from this node's disk without the core, and data fragments from the other workers of
+//! its machine. Also serves the core's own reads from the page cache without the store's threads.
 //!
 //! A read without the core needs no trust in the disk (rules S1, S2). A chunk never changes, so even an old copy of a
 //! disk has the right bytes or none. Which chunks make up an object was decided by a quorum.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use tokio::sync::oneshot;
 
 use super::Inner;
 use crate::cluster::{LocalChunks, StripeState};
+use crate::peer::OnPieceRead;
 
 /// Carries out a read of the core in a task. If the range is cached, another member gets it without a thread
 /// switch, and does not wait behind slow reads. Returns `false` if the store's threads must do the read.
@@ -77,32 +79,53 @@ fn stripe_of<'a>(layout: &'a Layout, read: &ReadChunk) -> Option<(Stripe, Placem
     Some((stripe, placement))
 }
 
+/// The range within `piece` that holds all bytes of a read, or `None` if the piece lacks some.
+fn range_in(piece: Piece, layout: &Layout, read: &ReadChunk) -> Option<PieceRange> {
+    let mut from = read.from;
+    if piece != Piece::Copy {
+        let run = piece.run(read.chunk_length?, BLOCK_BYTES);
+        if piece.is_parity() || !run.contains(&read.from) || read.length > run.end - read.from {
+            return None;
+        }
+        from -= run.start;
+    }
+    let (partition, chunk) = (chunk_partition(layout, read.id), read.id);
+    Some(PieceRange {
+        id: PieceId {
+            partition,
+            chunk,
+            piece,
+        },
+        from,
+        length: read.length,
+        with_checksums: false,
+    })
+}
+
 impl Inner {
+    /// Reads a range for another worker: on this thread if it is cached, and otherwise on one of the store's.
+    pub(super) fn read_for_neighbour(&self, range: PieceRange, on_read: OnPieceRead) {
+        if self.stopping.load(Ordering::Acquire) {
+            return on_read(None);
+        }
+        self.timer.note_activity();
+        match self.engine.read_piece_cached(range) {
+            CachedRead::Hit(slice) => on_read(Some(slice.bytes)),
+            CachedRead::Miss => self.engine.read_piece_in_background(range, |result| {
+                on_read(result.ok().flatten().map(|slice| slice.bytes));
+            }),
+            CachedRead::Unavailable => on_read(None),
+        }
+    }
+
     /// Where this disk would hold a range of a chunk, or `None` if the range lies in the fragments of other members.
     fn own_range(&self, read: &ReadChunk) -> Option<PieceRange> {
         let layout = self.layout();
-        let (piece, from) = match stripe_of(&layout, read) {
-            None => (Piece::Copy, read.from),
-            Some((stripe, placement)) => {
-                let piece = placement.piece_of(self.identity.node)?;
-                let run = piece.run(stripe.chunk_length, BLOCK_BYTES);
-                if piece.is_parity() || !run.contains(&read.from) || read.length > run.end - read.from {
-                    return None;
-                }
-                (piece, read.from - run.start)
-            }
+        let piece = match stripe_of(&layout, read) {
+            None => Piece::Copy,
+            Some((_, placement)) => placement.piece_of(self.identity.node)?,
         };
-        let (partition, chunk) = (chunk_partition(&layout, read.id), read.id);
-        Some(PieceRange {
-            id: PieceId {
-                partition,
-                chunk,
-                piece,
-            },
-            from,
-            length: read.length,
-            with_checksums: false,
-        })
+        range_in(piece, &layout, read)
     }
 }
 
@@ -139,5 +162,12 @@ impl LocalChunks for Inner {
             });
         }
         receiver
+    }
+
+    fn read_from_neighbour(&self, read: &ReadChunk) -> Option<oneshot::Receiver<Bytes>> {
+        let (layout, peers) = (self.layout(), self.peers.get()?);
+        let mut pieces = stripe_of(&layout, read)?.1.pieces();
+        let (range, home) = pieces.find_map(|(piece, home)| Some((range_in(piece, &layout, read)?, home?)))?;
+        peers.read_from_neighbour(home, range)
     }
 }

@@ -1,8 +1,8 @@
 //! Streams a body. One get returns the body's manifest, from which all ranges are planned.
 //!
-//! Ranges on this node's disk, in a copy or a data fragment, are read without the core. Every other range is a
-//! request to the core, which picks a node that has it, or rebuilds it. So is a range that this disk fails to give
-//! in time: the core then finds the same damage, takes other pieces, and repairs this one. While disks lag,
+//! Ranges on this node's disk, and data fragments of its machine's other workers, are read without the core. Any other
+//! range is a request to the core, which picks a node that has it, or rebuilds it. So is one that such a disk fails to
+//! give in time: the core then finds the same damage, takes other pieces, and repairs this one. While disks lag,
 //! all that is not cached goes to the core, which can compare this disk with the others (rule Q2). A range that
 //! the members cannot supply is requested once more, from the read-only disks as well (rule R6).
 //!
@@ -23,14 +23,15 @@ use bytes::Bytes;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::{BodyForm, CHUNK_BYTES, Manifest, ManifestPart};
 use holdfast_core::wire::format::rows::decode_manifest;
-use holdfast_core::wire::request::{Answer, LAST_RESORT_READ, ReadChunk, ReadFault, Request};
+use holdfast_core::wire::request::{Answer, ReadChunk, ReadFault, Request};
 use holdfast_store::{CachedRead, RANGE_BYTES};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::cluster::ClusterClient;
+use crate::cluster::bodies::last_resort::read_as_last_resort;
 use crate::cluster::bodies::ranges::{ChunkRange, StripeState, chunk_ranges};
 use crate::cluster::bodies::window::{ClientPace, DiskPace, KEEPS_UP, StreamWindow};
 use crate::cluster::fair_pool::{PoolShare, Tenant};
@@ -54,11 +55,6 @@ const RETRY_PAUSES_MS: [u64; 5] = [50, 200, 800, 2_000, 4_000];
 /// How long a new download waits for memory before it reads single blocks. Those cost more CPU, and fast downloads
 /// return their memory within this time.
 const MEMORY_WAIT: Duration = Duration::from_millis(250);
-/// How many times busy read-only disks are asked for a range. Each attempt takes seconds, in which a disk's store
-/// opens.
-const LAST_RESORT_ATTEMPTS: usize = 3;
-/// The total timeout of all attempts on read-only disks, so that a failing read still ends within botocore's 60 s.
-const LAST_RESORT_TIME: Duration = Duration::from_secs(15);
 
 /// The chunks on a node's own disk.
 pub trait LocalChunks: Sync {
@@ -70,12 +66,18 @@ pub trait LocalChunks: Sync {
 
     /// Begins to read a range from the disk. The channel closes if the read fails.
     fn read(&self, read: &ReadChunk) -> oneshot::Receiver<Bytes>;
+
+    /// Does the same for a range on the disk of another worker of this machine. Returns `None` if the core must read it.
+    fn read_from_neighbour(&self, _: &ReadChunk) -> Option<oneshot::Receiver<Bytes>> {
+        None
+    }
 }
 
-/// The running read of one range: from the page cache, the local disk or the core.
+/// The running read of one range: from the page cache, the local disk, a neighbour until a deadline, or the core.
 enum Reading {
     Cached(Bytes),
     Disk(oneshot::Receiver<Bytes>),
+    Neighbour(oneshot::Receiver<Bytes>, Instant),
     Core(JoinHandle<Option<Answer>>),
 }
 
@@ -463,7 +465,7 @@ impl BodyReader {
                 (first, Reading::Cached(bytes))
             }
             CachedRead::Miss if !self.pace().has_lagged() => (read.clone(), Reading::Disk(local.read(&read))),
-            CachedRead::Miss | CachedRead::Unavailable => (read.clone(), Reading::Core(self.ask_core(read))),
+            CachedRead::Miss | CachedRead::Unavailable => (read.clone(), self.ask_others(read)),
         }
     }
 
@@ -488,7 +490,7 @@ impl BodyReader {
         let outgoing = memory.outgoing.try_reserve(self.tenant, bytes)?;
         let reading = match disk {
             Some(disk) => Reading::Disk(disk.read(&read)),
-            None => Reading::Core(self.ask_core(read.clone())),
+            None => self.ask_others(read.clone()),
         };
         Some(Ahead {
             read,
@@ -512,6 +514,7 @@ impl BodyReader {
     }
 
     async fn finish(&mut self, read: &ReadChunk, reading: Reading) -> Result<Bytes, ReadFault> {
+        let begun = Instant::now();
         let request = match reading {
             Reading::Cached(bytes) => {
                 // A cache hit never awaits, so without a yield a fast client would starve other
@@ -527,21 +530,34 @@ impl BodyReader {
                 }
                 self.ask_core(read.clone())
             }
+            Reading::Neighbour(bytes, deadline) => {
+                match timeout_at(deadline, bytes).await {
+                    Ok(Ok(bytes)) if bytes.len() == read.length as usize => {
+                        self.note_wait(begun);
+                        return Ok(bytes);
+                    }
+                    Ok(_) => {}
+                    Err(_) => self.pace().note_lag(),
+                }
+                self.ask_core(read.clone())
+            }
             Reading::Core(request) => request,
         };
-        let begun = Instant::now();
         let answer = request.await;
-        self.window.note_wait(
-            &self.client.inner.bodies.read_pace,
-            begun.elapsed(),
-            self.client.inner.handler.farthest_round_trip(),
-        );
+        self.note_wait(begun);
         match answer {
             Ok(Some(Answer::ChunkRead(bytes))) => Ok(bytes),
             Ok(Some(Answer::ReadFailed(fault))) => Err(fault),
             Ok(_) => Err(ReadFault::Overloaded),
             Err(_) => Err(ReadFault::Damaged),
         }
+    }
+
+    fn note_wait(&mut self, begun: Instant) {
+        let inner = &self.client.inner;
+        let round_trip = inner.handler.farthest_round_trip();
+        self.window
+            .note_wait(&inner.bodies.read_pace, begun.elapsed(), round_trip);
     }
 
     /// Awaits a read of the local disk, or returns `None` if the core must read the range. A disk that is only busy
@@ -560,6 +576,15 @@ impl BodyReader {
         bytes.try_recv().ok()
     }
 
+    /// Requests a range from the neighbour that has it while the disks keep up, and otherwise from the core.
+    fn ask_others(&self, read: ReadChunk) -> Reading {
+        let local = self.local_chunks().filter(|_| !self.pace().has_lagged());
+        match local.and_then(|local| local.read_from_neighbour(&read)) {
+            Some(bytes) => Reading::Neighbour(bytes, Instant::now() + KEEPS_UP),
+            None => Reading::Core(self.ask_core(read)),
+        }
+    }
+
     /// Requests a range from the core in a spawned task, which runs while the client receives earlier bytes.
     fn ask_core(&self, read: ReadChunk) -> JoinHandle<Option<Answer>> {
         let (client, request) = (self.client.clone(), Request::ReadChunk(read));
@@ -568,18 +593,4 @@ impl BodyReader {
             client.inner.bodies.read_pace.measure(answer).await
         })
     }
-}
-
-async fn read_as_last_resort(client: &ClusterClient, read: &ReadChunk) -> Option<Bytes> {
-    let deadline = Instant::now() + LAST_RESORT_TIME;
-    for _ in 0..LAST_RESORT_ATTEMPTS {
-        let left_ms = deadline.checked_duration_since(Instant::now())?.as_millis() as u32;
-        let request = Request::ReadChunk(read.clone());
-        match client.handle(LAST_RESORT_READ, left_ms.max(1), request).await? {
-            Answer::ChunkRead(bytes) => return Some(bytes),
-            Answer::ReadFailed(ReadFault::Overloaded) => {}
-            _ => return None,
-        }
-    }
-    None
 }
