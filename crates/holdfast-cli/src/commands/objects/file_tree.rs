@@ -88,11 +88,17 @@ fn add_directory(directory: &Path, tree: &mut FileTree) -> Result<(), Failure> {
         .map_err(read_failed)?
         .collect::<Result<_, _>>()
         .map_err(read_failed)?;
-    entries.sort_by_key(std::fs::DirEntry::file_name);
+    entries.sort_by_cached_key(std::fs::DirEntry::file_name);
     for entry in entries {
         let path = entry.path();
-        if entry.file_type().map_err(read_failed)?.is_dir() {
+        let kind = entry.file_type().map_err(read_failed)?;
+        if kind.is_dir() {
             add_directory(&path, tree)?;
+            continue;
+        }
+        // A regular file needs no `stat` here, because the callers read its length themselves.
+        if kind.is_file() {
+            tree.files.push(path);
             continue;
         }
         match std::fs::metadata(&path) {
