@@ -20,6 +20,8 @@ use http::{HeaderMap, HeaderValue, Method};
 /// already marked as lost.
 const CHECKED_WITHIN: Duration = Duration::from_secs(10);
 
+pub(super) const PRESENT: &str = "present";
+
 pub(super) fn asks_for_data_check(request: &Parts) -> bool {
     asks_for(request, "data")
 }
@@ -52,21 +54,20 @@ pub(super) async fn add_data_check_headers(
     if !asks_for_data_check(request) {
         return;
     }
-    let may_have_chunks = found.sibling_count > 1 || matches!(found.sibling.content.body, BodyForm::Manifest { .. });
-    let state = if may_have_chunks {
-        let state = Box::pin(tokio::time::timeout(CHECKED_WITHIN, data_state(object, found))).await;
-        state.unwrap_or("unknown")
-    } else {
-        "present"
-    };
+    let state = data_state(object, found).await;
     response.insert("x-holdfast-data", HeaderValue::from_static(state));
 }
 
-async fn data_state(object: ObjectRef<'_>, found: &FoundObject) -> &'static str {
-    let check = LossCheck::begin(object, found).await;
-    match check.is_lost().await {
-        Ok(false) => "present",
-        Ok(true) => "lost",
-        Err(_) => "unknown",
+/// Whether the object's chunks exist, as the value of `x-holdfast-data`.
+pub(super) async fn data_state(object: ObjectRef<'_>, found: &FoundObject) -> &'static str {
+    let may_have_chunks = found.sibling_count > 1 || matches!(found.sibling.content.body, BodyForm::Manifest { .. });
+    if !may_have_chunks {
+        return PRESENT;
+    }
+    let is_lost = async { LossCheck::begin(object, found).await.is_lost().await };
+    match Box::pin(tokio::time::timeout(CHECKED_WITHIN, is_lost)).await {
+        Ok(Ok(false)) => PRESENT,
+        Ok(Ok(true)) => "lost",
+        Ok(Err(_)) | Err(_) => "unknown",
     }
 }

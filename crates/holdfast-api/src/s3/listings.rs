@@ -97,6 +97,8 @@ impl Call {
         if self.wants_details() {
             let contents = visible_in(&found).map(|listed| listed.content).collect();
             self.add_details(bucket, &mut page.entries, contents).await?;
+        } else if let Some(check) = self.listing_check(bucket) {
+            self.check_entries(check, &mut page.entries).await;
         }
         Ok(listings::objects(
             &self.app.owner_of(bucket),

@@ -15,6 +15,7 @@ mod dispatch;
 mod errors;
 mod iam;
 mod leading_slashes;
+mod listing_check;
 mod listings;
 mod long_copy;
 mod memory_budget;

@@ -1,6 +1,7 @@
 //! Creates, lists and deletes buckets, and lists their keys.
 
 use holdfast_s3::encoding::time::iso_date;
+use holdfast_s3::encoding::xml::Element;
 use holdfast_s3::remote::RemotePage;
 
 use crate::error::{Changes, Error};
@@ -107,21 +108,21 @@ impl S3Client {
     /// A page of the keys that begin with `uri`. An empty `delimiter` groups nothing. `after` is
     /// [`ListPage::next`] of the previous page.
     pub async fn list_objects(&self, uri: &HfUri, delimiter: &str, after: Option<&str>) -> Result<ListPage, Error> {
-        let mut call = S3Request::bucket(Method::Get, &uri.bucket)
-            .query("list-type", "2")
-            .query("encoding-type", "url");
-        if !uri.key.is_empty() {
-            call = call.query("prefix", uri.key.as_str());
-        }
-        if !delimiter.is_empty() {
-            call = call.query("delimiter", delimiter);
-        }
-        if let Some(after) = after {
-            call = call.query("continuation-token", after);
-        }
+        let call = list_request(uri, delimiter, after);
+        Ok(self.fetch_page(call, uri, after).await?.0)
+    }
+
+    /// Sends a [`list_request`], and returns the validated page with the document from which it was read.
+    pub(super) async fn fetch_page(
+        &self,
+        call: S3Request<'_>,
+        uri: &HfUri,
+        after: Option<&str>,
+    ) -> Result<(ListPage, Element), Error> {
         let refuse = |why: &dyn std::fmt::Display| self.blame(unreadable("the listing", why));
         let listing = document(self.send(call).await?, "ListBucketResult", "the listing").await;
-        let page = RemotePage::read(&listing.map_err(|error| self.blame(error))?);
+        let listing = listing.map_err(|error| self.blame(error))?;
+        let page = RemotePage::read(&listing);
         let page = page.map_err(|_| refuse(&"it lacks IsTruncated, a key or a date"))?;
         if page.is_truncated && page.next.is_none() {
             return Err(refuse(&"it is truncated, and names no next page"));
@@ -133,7 +134,7 @@ impl S3Client {
         if page.entries.iter().any(|entry| !entry.key.starts_with(&uri.key)) {
             return Err(refuse(&"it has keys without the prefix"));
         }
-        Ok(page)
+        Ok((page, listing))
     }
 
     /// Aborts all open uploads of a bucket, because a bucket with uploads cannot be deleted.
@@ -157,6 +158,22 @@ impl S3Client {
             }
         }
     }
+}
+
+pub(super) fn list_request<'a>(uri: &'a HfUri, delimiter: &'a str, after: Option<&'a str>) -> S3Request<'a> {
+    let mut call = S3Request::bucket(Method::Get, &uri.bucket)
+        .query("list-type", "2")
+        .query("encoding-type", "url");
+    if !uri.key.is_empty() {
+        call = call.query("prefix", uri.key.as_str());
+    }
+    if !delimiter.is_empty() {
+        call = call.query("delimiter", delimiter);
+    }
+    if let Some(after) = after {
+        call = call.query("continuation-token", after);
+    }
+    call
 }
 
 fn from_answer(page: RemotePage) -> ListPage {

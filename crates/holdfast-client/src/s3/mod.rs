@@ -9,6 +9,7 @@
 //! replace the body and its checksum.
 
 mod buckets;
+mod checked_listing;
 mod objects;
 mod remote;
 mod remote_errors;
@@ -38,6 +39,8 @@ use crate::s3::response::{from_response, is_retryable};
 use crate::uri::HfUri;
 
 pub use buckets::{BucketEntry, ListPage, ObjectEntry};
+#[doc(hidden)]
+pub use checked_listing::{CRC_ELEMENT, CheckedObject, ListingCheck};
 pub use objects::ObjectHead;
 pub(crate) use objects::copy_source;
 pub use remote_errors::{AMBIGUOUS_KEY, RemoteSetting, WRONG_REGION};

@@ -91,11 +91,7 @@ impl PathComparison<'_> {
         let Some(head) = head_of(s3, object, side).await?.filter(|head| head.size == info.size) else {
             return Ok(false);
         };
-        let has_other_time = info
-            .changed
-            .zip(head.mtime)
-            .is_some_and(|(own, kept)| !mtime::are_same(own, kept));
-        if self.by == CompareBy::TimeAndContent && has_other_time {
+        if self.differs_by_time(info, head.mtime) {
             return Ok(false);
         }
         let pair = PairId::of_file(self.path, info, &head.etag, SystemTime::now());
@@ -114,6 +110,28 @@ impl PathComparison<'_> {
             Ok(crc_of(s3, object, &head).await? == Some(crc_base64(own)))
         })
         .await
+    }
+
+    /// Whether a checked listing proves that the file below `directory` equals its object of the same length. It may
+    /// block to read the file. After `false`, [`Self::of_file`] must decide.
+    pub fn of_checked(&self, directory: &Path, info: &FileInfo, object: &FileInfo) -> bool {
+        let Some(checked) = &object.checked else { return false };
+        if self.differs_by_time(info, checked.mtime.as_deref().and_then(mtime::parse)) {
+            return false;
+        }
+        let read = || -> std::io::Result<bool> {
+            let open = || File::open(directory.join(self.path));
+            Ok(match &checked.crc {
+                Some(crc) => *crc == crc_base64(crc_of_range(&open()?, 0, info.size)?),
+                // The sizes of the parts are unknown, so `of_file` might have to read the file again.
+                None if object.etag.contains('-') => false,
+                None => has_etag(&open()?, &object.etag, &[info.size])? == Some(true),
+            })
+        };
+        let pair = PairId::of_file(self.path, info, &object.etag, SystemTime::now());
+        let is_same = self.is_known(pair) || read().unwrap_or(false);
+        self.pairs.add(pair.filter(|_| is_same));
+        is_same
     }
 
     /// Whether two objects have the same content. `listed` has the listing entries of the source and the target.
@@ -152,12 +170,21 @@ impl PathComparison<'_> {
         .await
     }
 
+    fn differs_by_time(&self, file: &FileInfo, stored: Option<SystemTime>) -> bool {
+        let times = file.changed.zip(stored);
+        self.by == CompareBy::TimeAndContent && times.is_some_and(|(own, stored)| !mtime::are_same(own, stored))
+    }
+
+    fn is_known(&self, pair: Option<PairId>) -> bool {
+        self.by == CompareBy::TimeAndContent && self.pairs.has(pair)
+    }
+
     async fn read_unless_known(
         &self,
         pair: Option<PairId>,
         read: impl Future<Output = Result<bool, Failure>>,
     ) -> Result<bool, Failure> {
-        let is_same = (self.by == CompareBy::TimeAndContent && self.pairs.has(pair)) || read.await?;
+        let is_same = self.is_known(pair) || read.await?;
         self.pairs.add(pair.filter(|_| is_same));
         Ok(is_same)
     }

@@ -12,7 +12,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::SystemTime;
 
-use holdfast_client::s3::{Method, S3Client, S3Request};
+use holdfast_client::s3::{CheckedObject, ListingCheck, Method, S3Client, S3Request};
 use holdfast_client::transfer::is_partial_download;
 use holdfast_client::uri::check_key;
 use holdfast_client::{ErrorKind, HfUri};
@@ -24,6 +24,10 @@ use crate::commands::objects::ends::Stores;
 use crate::commands::objects::file_tree::{as_folder, join_key, key_of, path_below, walk};
 use crate::commands::objects::sync::path_filter::PathFilter;
 use crate::commands::objects::transfers::run_all;
+
+/// How many objects of a page must be expected to have a file of their length, so that the cluster is asked to check
+/// the page. A few files that go to a large prefix would otherwise make it read all objects there.
+const COMPARED_PER_PAGE_MIN: usize = 200;
 
 /// What a listing says about a file or object.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,6 +41,8 @@ pub struct FileInfo {
     pub inode: u64,
     /// The `ctime` of a file, in seconds and nanoseconds. Each write changes it, and no program can set it back.
     pub status_changed: (i64, i64),
+    /// The object's headers, if the cluster has checked it for the listing.
+    pub checked: Option<CheckedObject>,
 }
 
 impl FileInfo {
@@ -47,6 +53,7 @@ impl FileInfo {
             etag: String::new(),
             inode: found.ino(),
             status_changed: (found.ctime(), found.ctime_nsec()),
+            checked: None,
         }
     }
 
@@ -128,23 +135,38 @@ fn read_failed(path: &Path, error: &std::io::Error) -> Failure {
 }
 
 /// Lists all objects below a prefix. Keys that end in a slash are skipped, because some tools mark
-/// empty folders with them.
-pub async fn of_prefix(s3: &S3Client, uri: &HfUri, patterns: &PathFilter) -> Result<FileMap, Failure> {
+/// empty folders with them. `compared` has the files of the other side, and the check that their objects need.
+pub async fn of_prefix(
+    s3: &S3Client,
+    uri: &HfUri,
+    patterns: &PathFilter,
+    compared: Option<(&FileMap, ListingCheck)>,
+) -> Result<FileMap, Failure> {
     let base = as_folder(&uri.key);
     let uri = uri.with_key(base.clone());
     let mut entries = FileMap::new();
     let mut after: Option<String> = None;
+    let (files, check) = compared.unzip();
+    // Each page is expected to resemble the one before it, and the first one to have all files.
+    let mut compared_count = files.map_or(0, FileMap::len);
     loop {
-        let page = s3.list_objects(&uri, "", after.as_deref()).await?;
-        for found in page.entries.into_iter().filter(|entry| !entry.key.ends_with('/')) {
+        let check = check.filter(|_| compared_count >= COMPARED_PER_PAGE_MIN);
+        let (page, checked) = s3.list_checked(&uri, after.as_deref(), check).await?;
+        compared_count = 0;
+        for (found, checked) in page.entries.into_iter().zip(checked) {
             let path = found.key.strip_prefix(&base).unwrap_or(&found.key);
-            if !patterns.includes(path) {
+            if found.key.ends_with('/') || !patterns.includes(path) {
                 continue;
+            }
+            if compared_count < COMPARED_PER_PAGE_MIN {
+                let file = files.and_then(|files| files.get(path));
+                compared_count += usize::from(file.is_some_and(|file| file.size == found.size));
             }
             let entry = FileInfo {
                 size: found.size,
                 changed: found.modified.parse::<Timestamp>().ok().map(SystemTime::from),
                 etag: found.etag,
+                checked,
                 ..FileInfo::default()
             };
             entries.insert(path.to_owned(), entry);

@@ -10,12 +10,14 @@ mod direction;
 mod equal_pairs;
 mod listing;
 pub mod path_filter;
+mod unchanged;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use clap::Args;
 use holdfast_client::HfUri;
+use holdfast_client::s3::ListingCheck;
 use holdfast_client::transfer::TransferStats;
 use holdfast_terminal::connection::S3Args;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
@@ -198,17 +200,19 @@ impl Syncer {
             Direction::Up { from, to } => {
                 let source = listing::of_directory(from, patterns)?;
                 listing::check_keys(&source.entries, to)?;
-                let target = listing::of_prefix(stores.target(), to, patterns).await?;
+                let compared = Some((&source.entries, ListingCheck::Data));
+                let target = listing::of_prefix(stores.target(), to, patterns, compared).await?;
                 listing::check_paths(&target, to)?;
                 Ok((source, target))
             }
             Direction::Down { from, to } => {
-                let source = listing::of_prefix(stores.source(), from, patterns).await?;
-                listing::check_paths(&source, from)?;
                 let mut target = match std::fs::symlink_metadata(to) {
                     Err(error) if error.kind() == std::io::ErrorKind::NotFound => FileMap::new(),
                     _ => listing::of_directory(to, patterns)?.entries,
                 };
+                let compared = Some((&target, ListingCheck::Head));
+                let source = listing::of_prefix(stores.source(), from, patterns, compared).await?;
+                listing::check_paths(&source, from)?;
                 // Adds target files behind links to directories, which a download follows but the listing does not.
                 for path in source.keys() {
                     if !target.contains_key(path) {
@@ -218,9 +222,9 @@ impl Syncer {
                 Ok((whole(source), target))
             }
             Direction::Within { from, to } => {
-                let source = listing::of_prefix(stores.source(), from, patterns).await?;
+                let source = listing::of_prefix(stores.source(), from, patterns, None).await?;
                 listing::check_keys(&source, to)?;
-                let target = listing::of_prefix(stores.target(), to, patterns).await?;
+                let target = listing::of_prefix(stores.target(), to, patterns, None).await?;
                 Ok((whole(source), target))
             }
         }
@@ -272,6 +276,7 @@ impl Syncer {
         // A link to a disk that is not mounted must not delete the copies of that disk's files.
         target.retain(|path, _| !source.hides(path));
         plan.delete = target;
+        plan.unchanged = unchanged::remove(&self.ends, &mut alike, self.by);
         let compare = |(path, source, target): (String, FileInfo, FileInfo)| {
             let (ends, by) = (Arc::clone(&self.ends), self.by);
             async move {
