@@ -36,6 +36,7 @@ from scale.sites.scenarios import SCENARIOS
 from scale.slow_reads import slow_reads
 from scale.slow_uploads import slow_uploads
 from scale.three_nodes import three_nodes
+from scale.unchanged_sync import unchanged_sync
 from scale.versions import versions
 
 BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
@@ -60,6 +61,7 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "import": imports,
     "backup": backups,
     "replication": replication,
+    "unchanged-sync": unchanged_sync,
     "many-disks": many_disks.against_minio,
     "disks-and-cores": many_disks.against_cores,
     "idle-disks": many_disks.idle,
