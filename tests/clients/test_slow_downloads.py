@@ -12,7 +12,7 @@ from fixtures.cluster import until
 from fixtures.contents import MIB
 
 BLOCK_READS = "holdfast_download_block_reads_total"
-# These are the defaults of a machine of 256 MiB. It has room for 14 downloads of whole ranges.
+# A machine of 256 MiB has this much memory for bodies, which is room for 14 downloads of whole ranges.
 LITTLE_MEMORY = ["body_memory='64MiB'", "connections_max=819"]
 CROWD = 600
 # With the 1.5 MiB of a fast download, the crowd would take 900 MiB.

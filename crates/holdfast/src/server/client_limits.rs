@@ -22,9 +22,9 @@ use crate::config::ServerConfig;
 const CONNECTIONS_MAX: u64 = 16_384;
 /// The default limit on client connections never falls below this, however little memory the machine has.
 const CONNECTIONS_MIN: u64 = 64;
-/// Memory that a connection may take before the client is known, on average: a small buffer for the head of a request,
-/// its task, and a sixteenth of the large buffer that only so many connections get.
-const CONNECTION_BYTES: u64 = 80 << 10;
+/// The memory that is counted for each connection: two blocks of 64 KiB, which a slow download holds without a
+/// reservation. TLS, encryption and the socket add about a third, which must fit into the memory that no share takes.
+const CONNECTION_BYTES: u64 = 128 << 10;
 /// Open files reserved for the store's segments and journals, listeners, handshakes of nodes, and connections that are
 /// being refused.
 const FILES_KEPT: u64 = 980;
@@ -314,7 +314,7 @@ mod tests {
             )
         };
         assert_eq!(share("", 8 * GIB), (2_048, 256, 8));
-        assert_eq!(share("", GIB / 2), (204, 16, 1));
+        assert_eq!(share("", GIB / 2), (128, 16, 1));
         assert_eq!([24, 512].map(|gib| share("", gib * GIB).1), [768, 2_048]);
         let chosen = "connections_max = 80\nbody_memory = '1GiB'\ncache_memory = '2GiB'";
         assert_eq!(share(chosen, 8 * GIB), (10, 128, 256));
@@ -326,7 +326,7 @@ mod tests {
         let connections = |machine, configured| share_of(machine, &node(configured)).connections_max;
         assert_eq!(connections(machine(65_536, 8 * GIB), None), 16_384);
         // A container of half a gigabyte.
-        assert_eq!(connections(machine(65_536, GIB / 2), None), 1_638);
+        assert_eq!(connections(machine(65_536, GIB / 2), None), 1_024);
         // The default of most shells.
         assert_eq!(connections(machine(1_024, 8 * GIB), None), 512);
         // A setting counts as far as there are files.
