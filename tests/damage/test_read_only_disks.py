@@ -17,7 +17,7 @@ from fixtures.cluster import until
 from fixtures.machine import contents, is_running
 from fixtures.pieces import pieces_in
 from fixtures.rack import Rack, Shape
-from fixtures.undo import undone_by_process
+from undo import undone_by_process
 
 pytestmark = [pytest.mark.soak, pytest.mark.skipif(os.geteuid() != 0, reason="mounts need root")]
 

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from fixtures.cluster import until
-from fixtures.undo import undone_by_process
+from undo import undone_by_process
 
 DISK_BYTES = 2 << 30
 # For each file system, the command that makes it for sectors of up to 4 KiB, and its options for `mount`.

@@ -12,9 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 
 import loop_disks
+import memory_limit
 import pytest
 import slow_disk
-from fixtures import memory_limit
 from fixtures.cluster import until
 from fixtures.contents import MIB
 from fixtures.pieces import pieces_in

@@ -9,10 +9,10 @@ import re
 from contextlib import ExitStack
 from pathlib import Path
 
+import memory_limit
 from faults import loop_disks
 from faults.hosts import Impossible, sh
 from faults.loop_disks import LoopDisk, Mount
-from fixtures import memory_limit
 
 from gauntlet.oracle import Violation
 
