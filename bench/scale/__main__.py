@@ -15,6 +15,7 @@ from scale.absent import absent
 from scale.audit import audit
 from scale.backups import backups
 from scale.core_lock import core_lock
+from scale.crowds.benchmark import crowds
 from scale.deleted_keys import deleted_keys
 from scale.disk_use import disk_use
 from scale.erasure import erasure
@@ -34,7 +35,6 @@ from scale.simulated import simulated_disks
 from scale.sites.benchmark import sites
 from scale.sites.scenarios import SCENARIOS
 from scale.slow_reads import slow_reads
-from scale.slow_uploads import slow_uploads
 from scale.three_nodes import three_nodes
 from scale.unchanged_sync import unchanged_sync
 from scale.versions import versions
@@ -74,7 +74,7 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "restart": hard_disks.restart,
     "metadata-device": hard_disks.metadata_device,
     "zones": hard_disks.zones,
-    "slow-uploads": slow_uploads,
+    "crowds": crowds,
     "simulated-disks": simulated_disks,
     "sites": sites,
 }
@@ -119,6 +119,11 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--import-mib", type=int, help="the MiB of large objects that import copies; default: 4096")
     parser.add_argument("--backup-keys", type=int, help="the most small objects that backup and replication copy; default: 200000")
     parser.add_argument("--backup-mib", type=int, help="the MiB of large objects that backup copies; default: 1024")
+    parser.add_argument("--crowd-uploads", type=int, help="the slow uploads of crowds, or 0 for none; default: 1000")
+    parser.add_argument("--crowd-downloads", type=int, help="the slow downloads of crowds, or 0 for none; default: 2000")
+    parser.add_argument("--crowd-memory-mib", type=int, help="the memory of each store in crowds; default: 1024")
+    parser.add_argument("--crowd-disks", type=int, help="the directories of each store in crowds; default: 1")
+    parser.add_argument("--crowd-requests-max", type=int, help="replaces each store's own limit on connections or requests in crowds")
     parser.add_argument("--sites-row", action="append", choices=SCENARIOS, help="only this row of sites; may be repeated")
     parser.add_argument("--sites-mbit", type=one_or_three, default=(), help="the rate of all sites, or of a,b,c; default: by the row")
     parser.add_argument("--sites-round-trip-ms", type=one_or_three, default=(), help="the same for the round trips of a-b,a-c,b-c")

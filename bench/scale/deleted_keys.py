@@ -19,7 +19,7 @@ from functools import partial
 from scale.commands import cpu_s, key_of
 from scale.figures import Figure
 from scale.s3 import TIMEOUT_S, Key, connect, request_head, require
-from scale.servers import Cluster, Options, holdfast, scratch, until
+from scale.servers import Cluster, Options, Servers, holdfast, scratch, until
 from scale.versions import FULL, QUICK, ratio
 
 BAR = 3.0
@@ -61,7 +61,7 @@ def stop_last_node(cluster: Cluster) -> None:
     until(lambda: sum(member["up"] for member in cluster.get("/v1/cluster")["members"]) == len(cluster.pids))
 
 
-def exchange(cluster: Cluster, method: str, targets: Sequence[str], body: bytes = b"") -> bytes:
+def exchange(cluster: Servers, method: str, targets: Sequence[str], body: bytes = b"") -> bytes:
     """Sends a request for each target over one connection, and returns the last answer."""
     key, text = Key(*key_of(cluster)), b""
     headers = {"content-md5": base64.b64encode(hashlib.md5(body).digest()).decode()} if body else {}
@@ -77,13 +77,13 @@ def exchange(cluster: Cluster, method: str, targets: Sequence[str], body: bytes 
     return text
 
 
-def put(cluster: Cluster, bucket: str, keys: list[str]) -> None:
+def put(cluster: Servers, bucket: str, keys: list[str]) -> None:
     shares = [[f"/{bucket}/{key}" for key in keys[client::CLIENTS]] for client in range(CLIENTS)]
     with ThreadPoolExecutor(CLIENTS) as clients:
         list(clients.map(partial(exchange, cluster, "PUT"), shares))
 
 
-def delete(cluster: Cluster, bucket: str, keys: list[str]) -> None:
+def delete(cluster: Servers, bucket: str, keys: list[str]) -> None:
     for start in range(0, len(keys), KEYS_PER_DELETION):
         objects = "".join(f"<Object><Key>{key}</Key></Object>" for key in keys[start : start + KEYS_PER_DELETION])
         exchange(cluster, "POST", [f"/{bucket}?delete="], f"<Delete><Quiet>true</Quiet>{objects}</Delete>".encode())

@@ -15,6 +15,7 @@ class Table(StrEnum):
     PEERS = "peers"
     THREE_NODES = "three-nodes"
     MANY_DISKS = "many-disks"
+    CROWDS = "crowds"
     AT_REST = "at-rest"
     FEATURES = "features"
     HARD_DISKS = "hard-disks"

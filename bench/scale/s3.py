@@ -19,6 +19,10 @@ class Key(NamedTuple):
     secret: str
 
 
+def root_key(servers: Servers) -> Key:
+    return Key(servers.flag("access-key"), servers.flag("secret-key"))
+
+
 def request_head(key: Key, method: str, target: str, length: int, headers: dict[str, str] | None = None) -> bytes:
     """Signs with SigV4. `target` needs no escaping, and its parameters are sorted, each with its `=`."""
     now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
@@ -44,7 +48,7 @@ def send(servers: Servers, method: str, target: str, body: Iterable[bytes], leng
     """Sends each piece of the body as it comes, and returns the status."""
     with connect(servers.s3_port()) as connection:
         connection.settimeout(TIMEOUT_S)
-        connection.sendall(request_head(Key(servers.flag("access-key"), servers.flag("secret-key")), method, target, length))
+        connection.sendall(request_head(root_key(servers), method, target, length))
         for piece in body:
             connection.sendall(piece)
         with http.client.HTTPResponse(connection, method=method) as answer:
@@ -54,5 +58,5 @@ def send(servers: Servers, method: str, target: str, body: Iterable[bytes], leng
 
 
 def require(servers: Servers, method: str, target: str, body: bytes = b"") -> None:
-    if (status := send(servers, method, target, [body], len(body))) != 200:
+    if (status := send(servers, method, target, [body], len(body))) not in (200, 204):
         raise RuntimeError(f"{method} {target} was answered with {status}")

@@ -48,6 +48,11 @@ class Options:
     import_mib: int | None = None
     backup_keys: int | None = None
     backup_mib: int | None = None
+    crowd_uploads: int | None = None
+    crowd_downloads: int | None = None
+    crowd_memory_mib: int | None = None
+    crowd_disks: int | None = None
+    crowd_requests_max: int | None = None
     sites_row: list[str] | None = None
     sites_mbit: tuple[float, ...] = ()
     sites_round_trip_ms: tuple[float, ...] = ()
@@ -185,7 +190,8 @@ def launchers(options: Options, data: Path, disks: int, machines: int = 1, flags
         (data / "secret").touch(0o600)
         (data / "secret").write_text(secrets.token_hex(24))
     ports, secret = json.loads((data / "ports.json").read_text()), (data / "secret").read_text()
-    worker_ports = [port + 3 + 2 * disk for port in ports for disk in range(disks)]
+    # A server with one disk has no workers, and answers on the shared REST port.
+    worker_ports = [port + (3 + 2 * disk if disks > 1 else 1) for port in ports for disk in range(disks)]
     environment = {"HOLDFAST_ROOT_ACCESS_KEY": "BENCHMARKROOTKEY", "HOLDFAST_ROOT_SECRET_KEY": secret, "HOLDFAST_ADMIN_TOKEN": secret}
     founding = [f"--cluster-of={machines * disks}", f"--join=127.0.0.1:{ports[0] + 2}", f"--cluster-secret-file={data / 'secret'}"]
     with ExitStack() as running, (data / "log").open("wb") as log:
