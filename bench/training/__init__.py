@@ -1,0 +1,1 @@
+"""The requests and commands by which `bench/train.py` trains the shipped program."""
