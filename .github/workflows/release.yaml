@@ -20,7 +20,8 @@ jobs:
           - { architecture: amd64, runner: ubuntu-24.04 }
           - { architecture: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    # The program is built twice.
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v5
         with:
@@ -32,7 +33,7 @@ jobs:
       - name: Install the Rust that Cargo.toml names
         run: |
           version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal
+          rustup toolchain install "$version" --profile minimal --component llvm-tools
           rustup default "$version"
       - name: Install the tools that the image in MinIO's place takes from this machine
         run: sudo apt-get update && sudo apt-get install --yes netcat-openbsd wget
@@ -47,7 +48,7 @@ jobs:
       # In a user namespace, root has no special rights over the files of the runner.
       - run: chmod o+x "$HOME"
       - name: Resolve names with the static program
-        run: sudo target/venv/bin/python -m pytest tests/platforms/test_static_names.py --binary="$(echo target/*-linux-gnu/dist/holdfast)"
+        run: sudo target/venv/bin/python -m pytest tests/platforms/test_static_names.py --binary=target/program/holdfast
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.architecture }}

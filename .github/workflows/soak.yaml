@@ -34,8 +34,8 @@ jobs:
       matrix:
         step: ${{ fromJSON(needs.list.outputs.steps) }}
     runs-on: ubuntu-24.04
-    # An hour for the step, and the rest for its builds.
-    timeout-minutes: 90
+    # An hour for the step, and the rest for its builds. The step `release` builds the program twice.
+    timeout-minutes: ${{ matrix.step == 'release' && 150 || 90 }}
     steps:
       - uses: actions/checkout@v5
         with:

@@ -110,6 +110,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--only", action="append", choices=BENCHMARKS, help="only this benchmark; may be repeated")
     parser.add_argument("--scale", action="store_true", help="leave out three-nodes")
     parser.add_argument("--binary", type=program, default="target/release/holdfast")
+    parser.add_argument("--installed", type=program, help="the build of `cargo install`, which like-for-like also measures")
     parser.add_argument("--bench", type=program, default="target/release/holdfast-bench", help="the load generator")
     parser.add_argument("--minio", type=program, default=shutil.which("minio"), help="MinIO's server, if it is not on the PATH")
     parser.add_argument("--garage", type=program, default=shutil.which("garage"), help="Garage, if it is not on the PATH")

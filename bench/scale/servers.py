@@ -39,6 +39,7 @@ class Options:
 
     binary: str
     bench: str = "target/release/holdfast-bench"
+    installed: str | None = None
     minio: str | None = None
     garage: str | None = None
     seaweedfs: str | None = None

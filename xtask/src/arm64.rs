@@ -9,7 +9,7 @@
 use crate::process::{self, answers, command};
 use crate::rust_tests::TestProgram;
 use crate::step::{Outcome, StepFailure};
-use crate::{image, setup, skipped};
+use crate::{setup, skipped, static_build};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -115,7 +115,7 @@ impl Machine {
         build.arg(directory()).args(choice);
         // Tests always unwind, so a program that aborts would compile every crate a second time.
         build.args(["--profile", "demo", "--config", "profile.demo.panic='unwind'"]);
-        build.env("RUSTFLAGS", image::static_flags(TARGET));
+        build.env("RUSTFLAGS", static_build::flags(TARGET));
         build.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", C_COMPILER);
         build.env("RUSTC_WRAPPER", process::workspace_root().join("xtask/compile-arm64"));
         if let Some(rustc) = &self.rustc {

@@ -6,8 +6,8 @@
 
 use crate::build::{self, RELEASE};
 use crate::cluster::Cluster;
-use crate::image;
 use crate::process::{self, command, has_flag, option_value, option_values};
+use crate::program;
 use crate::step::{Outcome, StepFailure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -47,7 +47,7 @@ const PASSED_TO_SCALE: &[&str] = &[
 ];
 
 pub fn run(arguments: &[String]) -> Outcome {
-    let program = given_or_built(arguments, "--bench", || build::program("holdfast-bench", RELEASE))?;
+    let load_generator = given_or_built(arguments, "--bench", || build::program("holdfast-bench", RELEASE))?;
     let endpoints = option_values(arguments, "--endpoint");
     let json = match option_value(arguments, "--json") {
         Some(path) => std::env::current_dir()
@@ -58,17 +58,17 @@ pub fn run(arguments: &[String]) -> Outcome {
     if let Some(dir) = json.parent() {
         std::fs::create_dir_all(dir).map_err(StepFailure::because(format!("cannot make {}", dir.display())))?;
     }
-    let mut generator = generator(&program, arguments, &json);
+    let mut generator = generator(&load_generator, arguments, &json);
     if !endpoints.is_empty() {
         return process::run(generator.args(endpoints.iter().flat_map(|url| ["--endpoint", url])));
     }
     // The figures are those of the program that is shipped.
-    let binary = given_or_built(arguments, "--binary", || image::build(image::PROFILE))?;
+    let binary = given_or_built(arguments, "--binary", || program::shipped(Some(&load_generator)))?;
     let is_given = |name: &&str| has_flag(arguments, name);
     if PASSED_TO_GENERATOR.iter().chain(&["--json"]).any(is_given) {
         on_three_nodes(generator, &binary)
     } else {
-        benchmarks(&program, &binary, arguments)
+        benchmarks(&load_generator, &binary, arguments)
     }
 }
 
@@ -87,6 +87,9 @@ fn benchmarks(program: &Path, binary: &Path, arguments: &[String]) -> Outcome {
         // The usual directory for temporary files may be in memory, and the nodes need a disk.
         python.env("TMPDIR", process::target_dir().join("bench"));
     }
+    if let Some(installed) = installed_build(arguments)? {
+        python.arg("--installed").arg(installed);
+    }
     pass_on(&mut python, arguments, PASSED_TO_SCALE);
     if has_flag(arguments, "--scale") {
         python.arg("--scale");
@@ -95,6 +98,16 @@ fn benchmarks(program: &Path, binary: &Path, arguments: &[String]) -> Outcome {
         python.arg("--publish");
     }
     process::run(&mut python)
+}
+
+/// What `cargo install` builds, which only `like-for-like` measures. A run with `--binary` does not wait for that build.
+fn installed_build(arguments: &[String]) -> Outcome<Option<PathBuf>> {
+    let only = option_values(arguments, "--only");
+    let is_measured = only.is_empty() || only.contains(&"like-for-like");
+    if has_flag(arguments, "--installed") || (is_measured && !has_flag(arguments, "--binary")) {
+        return given_or_built(arguments, "--installed", || build::program("holdfast", RELEASE)).map(Some);
+    }
+    Ok(None)
 }
 
 fn on_three_nodes(mut generator: Command, binary: &Path) -> Outcome {

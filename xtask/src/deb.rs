@@ -3,10 +3,10 @@
 //! The program keeps the names of its functions. With the second package installed, a backtrace
 //! also has files and lines.
 
-use crate::process::{self, command, option_value};
+use crate::process::{self, command};
 use crate::step::{Outcome, StepFailure};
 use crate::tidy::{SourceTree, links_in};
-use crate::{build, notices};
+use crate::{notices, program};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -55,10 +55,7 @@ pub fn run(arguments: &[String]) -> Outcome {
     if !has_tools() {
         return Err(no_tools());
     }
-    let binary = match option_value(arguments, "--binary") {
-        Some(path) => process::workspace_root().join(path),
-        None => build::program("holdfast", "dist")?,
-    };
+    let binary = program::chosen(arguments)?;
     let package = assemble(&binary, &process::target_dir().join("deb"), "xz")?;
     println!("   install it: sudo apt install {}", package.display());
     Ok(())

@@ -1,22 +1,12 @@
 //! `cargo xtask image`: the static binary, and the container image that holds it, its licences, and the
 //! certificates of the public authorities. With `--minio` it builds a second image, which also has a shell
 //! and tools, and takes the place of MinIO's.
-//!
-//! The binary is linked against glibc statically (`+crt-static`): it runs in an empty image, and
-//! still resolves the names that a container engine serves. `--target` must be named, or the flag
-//! would apply to build scripts and procedural macros, too, which cannot be linked so.
 
-use crate::process::{self, cargo, command, has_flag, option_value};
+use crate::process::{self, command, has_flag, option_value};
 use crate::step::{Outcome, StepFailure};
-use crate::{build, deb, notices, system_files};
+use crate::{deb, notices, program, system_files};
 use std::path::{Path, PathBuf};
 
-/// What is shipped.
-pub const PROFILE: &str = "dist";
-/// `resolver.rs` of the program explains the option for the linker.
-const STATIC_FLAGS: &str = "-C target-feature=+crt-static -C link-arg=-Wl,--wrap=getaddrinfo";
-/// The first glibc that reads `/etc/hosts` and asks DNS without loading a module.
-const GLIBC_MIN: [u32; 2] = [2, 34];
 /// What `deploy/compose.yaml` asks for.
 const TAG: &str = "holdfast:latest";
 const MINIO_TAG: &str = "holdfast:minio";
@@ -37,10 +27,7 @@ pub fn run(arguments: &[String]) -> Outcome {
         system_files::require_tools()?;
     }
     let tag = option_value(arguments, "--tag").unwrap_or(if is_for_minio { MINIO_TAG } else { TAG });
-    let binary = match option_value(arguments, "--binary") {
-        Some(path) => process::workspace_root().join(path),
-        None => build(option_value(arguments, "--profile").unwrap_or(PROFILE))?,
-    };
+    let binary = program::chosen(arguments)?;
     if is_for_minio {
         assemble_for_minio(&binary, tag)?;
         println!("   {tag} is built; name it in the place of MinIO's image: docs/operate/from-minio.md");
@@ -62,53 +49,6 @@ pub fn no_engine() -> StepFailure {
         "no container engine answers (`docker info`)",
         "install docker and docker-compose, and run as a user that may use them",
     )
-}
-
-/// Builds the static binary for this machine's architecture.
-pub fn build(profile: &str) -> Outcome<PathBuf> {
-    let glibc = process::output(command("getconf").arg("GNU_LIBC_VERSION"))?;
-    if !has_built_in_resolver(&glibc) {
-        return Err(StepFailure::new(
-            format!(
-                "a static program with {} could not resolve names on other hosts",
-                glibc.trim()
-            ),
-            "build it on Debian 12, Ubuntu 22.04 or later",
-        ));
-    }
-    let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
-    process::run(
-        cargo()
-            .args([
-                "build",
-                "--locked",
-                "-p",
-                "holdfast",
-                "--target",
-                &target,
-                "--profile",
-                profile,
-            ])
-            .env("RUSTFLAGS", static_flags(&target)),
-    )?;
-    let built = process::target_dir().join(target).join(build::directory(profile));
-    Ok(built.join("holdfast"))
-}
-
-/// The compiler's flags for a static program.
-pub fn static_flags(target: &str) -> String {
-    // On arm64, static glibc reaches only 4,096 entries of the global offset table, and position-independent Rust can fill
-    // them. rustc makes no position-independent static program for that target anyway.
-    if target.starts_with("aarch64") {
-        format!("{STATIC_FLAGS} -C relocation-model=static")
-    } else {
-        STATIC_FLAGS.to_owned()
-    }
-}
-
-fn has_built_in_resolver(glibc: &str) -> bool {
-    let version = glibc.trim().trim_start_matches("glibc ").split('.');
-    version.map_while(|number| number.parse::<u32>().ok()).ge(GLIBC_MIN)
 }
 
 /// Without these, no webhook, identity provider, remote or archive could be reached over HTTPS.
@@ -181,12 +121,6 @@ fn docker_build(dir: &Path, tag: &str) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_old_glibc_is_refused() {
-        let versions = ["glibc 2.9\n", "glibc 2.33\n", "glibc 2.34\n", "glibc 2.40.9000\n"];
-        assert_eq!(versions.map(has_built_in_resolver), [false, false, true, true]);
-    }
 
     #[test]
     fn the_recipe_has_the_line_after_which_libraries_come() {

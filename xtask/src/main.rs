@@ -1,5 +1,5 @@
 //! The project's own commands: `cargo xtask ci`, `soak`, `tidy`, `sim`, `pytest`, `clients`,
-//! `console`, `apps`, `faults`, `gauntlet`, `upgrade`, `containers`, `image`, `deb`, `release`, `bench`, `book`, `setup`.
+//! `console`, `apps`, `faults`, `gauntlet`, `upgrade`, `containers`, `program`, `image`, `deb`, `release`, `bench`, `book`, `setup`.
 //!
 //! Why a program and not shell scripts: it runs wherever the project builds, its rules are tested
 //! like other code, and a checkout on a laptop runs exactly what the build server runs. It depends
@@ -24,8 +24,11 @@ mod cluster;
 mod deb;
 mod image;
 mod notices;
+mod profdata;
+mod program;
 mod release;
 mod setup;
+mod static_build;
 mod system_files;
 
 // Layer: one command for each kind of check.
@@ -77,19 +80,23 @@ usage: cargo xtask COMMAND
                                             the manual's recipes in random order, judged by a model of all bytes
   arm64                                     builds for arm64, and tests vector code, formats and name resolution, by qemu if need be
   upgrade [--from FILE] [--binary FILE]     upgrades a cluster of the last release, or of FILE: under load, or stopped if it is before 0.3.0
-  image [--minio] [--profile dist|release|dev] [--tag NAME] [--binary FILE]
-                                            the static binary, and a container image of it; needs docker
+  program [--bench FILE]                    the program that is shipped, in target/program: static, and optimised by a profile
+                                            of a training run; needs python3 and llvm-profdata
+  image [--minio] [--tag NAME] [--profile NAME | --binary FILE]
+                                            a container image of that program; needs docker
                                             --minio makes the one that takes the place of MinIO's, with a shell and tools
-  deb [--binary FILE]                       the Debian packages, in target/deb; needs dpkg-dev
+  deb [--profile NAME | --binary FILE]      the Debian packages, in target/deb; needs dpkg-dev
   release [--binary FILE]                   all files of a release, in target/release-files; needs docker and dpkg-dev
   containers [--binary FILE] [--profile NAME] [--ports NNN]
                                             deploy/: manifests, chart, packages and containers; the latter need docker with compose
-  bench [--only NAME]... [--scale] [--quick] [--binary FILE] [--bench FILE] [--minio FILE] [--garage FILE] [--seaweedfs FILE]
+  bench [--only NAME]... [--scale] [--quick] [--binary FILE] [--installed FILE] [--bench FILE]
+        [--minio FILE] [--garage FILE] [--seaweedfs FILE]
                                             the benchmarks, which write bench/README.md; --scale leaves out three-nodes
   bench --endpoint URL... | --step NAME... [--json FILE]
                                             only the load generator, against any S3 server or three nodes of its own
 
 sim, sim-jobs, pytest, clients and console build incrementally. With --profile checked they build longer, and run faster.
+With --profile dist, release or dev, image and deb build once, without the training.
 ";
 
 fn main() -> ExitCode {
@@ -114,6 +121,7 @@ fn main() -> ExitCode {
         "upgrade" => upgrade::run(rest),
         "faults" => faults::run(rest),
         "gauntlet" => gauntlet::run(rest),
+        "program" => program::run(rest),
         "image" => image::run(rest),
         "deb" => deb::run(rest),
         "release" => release::run(rest),

@@ -5,9 +5,9 @@
 //!
 //! **Weak**: nothing is signed, and two runs do not give the same bytes.
 
-use crate::process::{self, command, option_value};
+use crate::process::{self, command};
 use crate::step::{Outcome, StepFailure};
-use crate::{deb, image, notices, setup, system_files};
+use crate::{deb, image, notices, program, setup, system_files};
 use std::path::{Path, PathBuf};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -26,10 +26,7 @@ const ARCHIVE_FILES: [&str; 7] = [
 pub fn run(arguments: &[String]) -> Outcome {
     // The build takes long, so a missing tool must show before it.
     let tools = ReleaseTools::find()?;
-    let binary = match option_value(arguments, "--binary") {
-        Some(path) => process::workspace_root().join(path),
-        None => image::build(image::PROFILE)?,
-    };
+    let binary = program::chosen(arguments)?;
     let dir = files_dir();
     assemble(&tools, &binary, &format!("holdfast:{VERSION}"), &dir)?;
     println!("\n{}", process::output(command("du").args(["-ah"]).arg(&dir))?);

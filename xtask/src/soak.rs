@@ -12,7 +12,7 @@ use crate::process::{self, cargo};
 use crate::sequence::Sequence;
 use crate::step::{Outcome, Step, StepFailure};
 use crate::{
-    apps, arm64, book, containers, faults, gauntlet, image, kubernetes, pytest, release, rust_tests, setup, sim,
+    apps, arm64, book, containers, faults, gauntlet, kubernetes, program, pytest, release, rust_tests, setup, sim,
     sim_jobs, skipped, system_files, upgrade,
 };
 use std::ffi::OsStr;
@@ -304,7 +304,7 @@ fn release_files() -> Outcome {
     setup::install_packages(&system_files::missing_packages())?;
     release::run(&[])?;
     store_first_object("FROM_RELEASE", release::files_dir())?;
-    let binary = format!("--binary={}", image::build(image::PROFILE)?.display());
+    let binary = format!("--binary={}", program::shipped(None)?.display());
     pytest::run_with(&["tests/platforms"], &[binary])
 }
 
