@@ -5,10 +5,10 @@ from xml.etree import ElementTree
 
 import pytest
 from scale import page
-from scale.figures import Cell, Table
+from scale.figures import INSTALLED, Cell, Table
 
 ORDER = ["first", "second"]
-WORDS_MAX = 3000
+WORDS_MAX = 3100
 
 
 @pytest.fixture
@@ -45,3 +45,9 @@ def test_a_run_on_another_machine_drops_the_earlier_figures_and_their_chart(copy
     text = publish(copy, "second", 2.5, machine="another")
     assert "| second | 2.50 ms |" in text and "one machine: another;" in text
     assert "| first |" not in text and page.CHART not in text and not (copy / page.CHART).exists()
+
+
+def test_the_table_has_both_builds_and_the_chart_only_the_shipped_one(copy):
+    page.publish("first", [Cell(Table.PEERS, "get", build, 1, " ms") for build in ("Holdfast", INSTALLED)], "a machine", ORDER, copy)
+    assert f"| Holdfast | {INSTALLED} |" in (copy / page.PAGE).read_text()
+    assert INSTALLED not in (copy / page.CHART).read_text()

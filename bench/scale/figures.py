@@ -5,6 +5,8 @@ from enum import StrEnum
 from typing import NamedTuple
 
 TABLE_HEAD = ["| benchmark | what | figure | bar | goal | measured |", "| --- | --- | ---: | --- | --- | --- |"]
+# The column of the build that `cargo install` makes. All other figures are those of the shipped program.
+INSTALLED = "Holdfast by `cargo install`"
 
 
 class Skipped(Exception):

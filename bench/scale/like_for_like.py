@@ -1,5 +1,7 @@
 """The CPU of six directories with the code 4+2, beside that of MinIO with the same. Garage and SeaweedFS take part if they are installed.
 
+With `--installed`, the build of `cargo install` takes turns beside the shipped one.
+
 The stores take turns on fresh servers. Each rests for 15 s, is loaded with its keys, and runs every step for 3 s with unsigned payloads.
 A step with large bodies writes at most 1 GiB. The page gets the median of each store's rounds, and the terminal the median of each
 round's ratio.
@@ -20,17 +22,18 @@ import compare
 
 from scale.cpu import Rounds, ratio
 from scale.erasure import CODE, start
-from scale.figures import Cell, Figure, Table
+from scale.figures import INSTALLED, Cell, Figure, Table
 from scale.many_disks import require_minio
 from scale.peers import garage, seaweedfs
 from scale.servers import Options, Servers, await_steady_state, scratch
 
 STEP_SECONDS = 3
-# The turns of the last two take longest.
-ROUNDS = {"Holdfast": 5, "MinIO": 5, "Garage": 2, "SeaweedFS": 2}
-# Garage syncs many times for each put, so a larger load would take most of its turn.
-KEYS = {"Holdfast": 1000, "MinIO": 1000, "Garage": 200, "SeaweedFS": 1000}
 OURS = "Holdfast"
+# The turns of the last two take longest.
+ROUNDS = {OURS: 5, INSTALLED: 5, "MinIO": 5, "Garage": 2, "SeaweedFS": 2}
+# Garage syncs many times for each put, so a larger load would take most of its turn.
+KEYS = {OURS: 1000, INSTALLED: 1000, "MinIO": 1000, "Garage": 200, "SeaweedFS": 1000}
+INSTALLED_BARS = {"get-4k": 0.35}
 
 
 class Operation(NamedTuple):
@@ -57,7 +60,10 @@ Start = Callable[[Options, Path], AbstractContextManager[Servers]]
 
 def like_for_like(options: Options) -> Iterator[Figure]:
     require_minio(options)
-    stores: dict[str, Start] = {OURS: partial(start, name=CODE), "MinIO": partial(start, name="MinIO")}
+    stores: dict[str, Start] = {OURS: partial(start, name=CODE)}
+    if installed := options.installed:
+        stores[INSTALLED] = lambda _, data: start(replace(options, binary=installed), data, CODE)
+    stores["MinIO"] = partial(start, name="MinIO")
     for name, program, starter in (("Garage", options.garage, garage), ("SeaweedFS", options.seaweedfs, seaweedfs)):
         if program:
             stores[name] = starter
@@ -69,7 +75,9 @@ def like_for_like(options: Options) -> Iterator[Figure]:
         cells = tuple(Cell(Table.PEERS, operation.name, name, cpu * operation.to_ms, " ms") for name, cpu in medians.items())
         what = f"CPU of a {operation.name} ÷"
         yield replace(ratio(f"{what} MinIO, {CODE}", step, rounds[OURS], rounds["MinIO"], operation.bar, operation.goal), cells=cells)
-        for name in list(stores)[2:]:
+        if installed:
+            yield ratio(f"{what} MinIO, {INSTALLED}", step, rounds[INSTALLED], rounds["MinIO"], INSTALLED_BARS.get(step), goal=None)
+        for name in (name for name in ("Garage", "SeaweedFS") if name in stores):
             yield ratio(f"{what} {name} with three copies", step, rounds[OURS][: ROUNDS[name]], rounds[name], bar=None, goal=None)
 
 

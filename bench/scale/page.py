@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from scale.chart import bar_chart
-from scale.figures import Cell, Table
+from scale.figures import INSTALLED, Cell, Table
 
 DIRECTORY = Path(__file__).resolve().parents[1]
 PAGE, STORE, CHART = "README.md", "figures.json", "peers.svg"
@@ -57,7 +57,7 @@ def render(directory: Path = DIRECTORY) -> None:
     cells = [Cell(Table(table), *rest) for run in stored["runs"].values() for table, *rest in run["cells"]]
     parts = {table.value: markdown([cell for cell in cells if cell.table == table]) for table in Table}
     parts["machine"] = machine_line(stored)
-    if peers := [cell for cell in cells if cell.table == Table.PEERS]:
+    if peers := [cell for cell in cells if cell.table == Table.PEERS and cell.column != INSTALLED]:
         (directory / CHART).write_text(bar_chart(CHART_TITLE, CHART_NOTE, peers))
         parts[Table.PEERS] = f"![{CHART_TITLE}. The table below has the same figures.]({CHART})\n\n{parts[Table.PEERS]}"
     else:
