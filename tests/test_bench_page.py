@@ -1,4 +1,4 @@
-"""The benchmarks rewrite only their own figures in bench/README.md, and never mix machines."""
+"""The benchmarks rewrite only their own figures in bench/README.md, and never mix machines in a table."""
 
 import shutil
 from xml.etree import ElementTree
@@ -39,12 +39,14 @@ def test_a_run_replaces_only_its_own_figures(copy):
     assert page.GENERATED.sub("", text) == prose
 
 
-def test_a_run_on_another_machine_drops_the_earlier_figures_and_their_chart(copy):
+def test_a_run_on_another_machine_drops_only_the_earlier_figures_of_its_table(copy):
     assert page.CHART in publish(copy, "first", 1.5, table=Table.PEERS)
     assert "A & B" in ElementTree.parse(copy / page.CHART).getroot().itertext()
     text = publish(copy, "second", 2.5, machine="another")
-    assert "| second | 2.50 ms |" in text and "one machine: another;" in text
-    assert "| first |" not in text and page.CHART not in text and not (copy / page.CHART).exists()
+    assert "| first | 1.50 ms |" in text and "one machine: a machine;" in text
+    assert "| second | 2.50 ms |\n\nThis table is from another machine: another;" in text
+    text = publish(copy, "second", 2.5, machine="another", table=Table.PEERS)
+    assert "| first |" not in text and "All figures are from one machine: another;" in text
 
 
 def test_the_table_has_both_builds_and_the_chart_only_the_shipped_one(copy):
