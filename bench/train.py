@@ -46,7 +46,7 @@ def three_nodes(options: Options, data: Path) -> list[int]:
         generate_load(nodes)
         send_mix(commands.create_key(), MIX_SECONDS)
         commands.move_files()
-        commands.run("repair")
+        commands.repair()
         nodes.metrics()
         return nodes.pids
 
@@ -129,7 +129,7 @@ def failures_under_tls(options: Options, data: Path) -> list[int]:
         shutil.rmtree(cluster / f"node-{DISKS - 1}/data/store")
         commands.run("dev", "start-node", str(DISKS - 2), f"--data={cluster}")
         commands.run("dev", "start-node", str(DISKS - 1), f"--data={cluster}", "--disk-lost=fill")
-        commands.run("repair")
+        commands.repair()
         return pids + [int(pid) for pid in read_environment(env_file)["HOLDFAST_PIDS"].split(",")]
 
 

@@ -3,12 +3,14 @@
 import json
 import os
 import subprocess
+import time
 from pathlib import Path
 
 from training.client import Access
 
 FILES = 300
 LARGE_BYTES = 24 << 20
+REPAIR_RETRIES = 4
 
 
 class Commands:
@@ -40,6 +42,17 @@ class Commands:
         """Unlike the root key, this one has a policy that each request must pass."""
         key = json.loads(self.run("key", "create", "application", "--rights=admin", "--json"))
         return self.root._replace(key_id=key["access_key_id"], secret=key["secret_access_key"])
+
+    def repair(self) -> None:
+        """A repair fails if a node that has just started still counts as down, so it is tried again."""
+        for _ in range(REPAIR_RETRIES):
+            try:
+                self.run("repair")
+                return
+            except RuntimeError as error:
+                print(f"trying again: {error}", flush=True)
+                time.sleep(3)
+        self.run("repair")
 
     def move_files(self) -> None:
         for number in range(FILES):
