@@ -16,7 +16,7 @@ from pathlib import Path
 
 from dev_cluster import dev_cluster, read_environment
 from scale.erasure import CODE, DISKS
-from scale.servers import Machines, Options, Servers, children, free_ports, holdfast, launchers, scratch, until
+from scale.servers import Machines, Options, Servers, await_steady_state, children, free_ports, holdfast, launchers, scratch, until
 from training.client import Access, Client
 from training.commands import Commands
 from training.mix import PART, send_mix
@@ -43,6 +43,7 @@ def three_nodes(options: Options, data: Path) -> list[int]:
     with holdfast(options, data, nodes=3) as nodes:
         commands = commands_of(options, data, nodes.environment)
         commands.create_buckets()
+        await_steady_state(options)
         generate_load(nodes)
         send_mix(commands.create_key(), MIX_SECONDS)
         commands.move_files()
@@ -58,6 +59,7 @@ def one_machine(options: Options, data: Path) -> list[int]:
         commands = Commands(options.binary, data, root, f"http://127.0.0.1:{machine.s3_port() + 1}", root.secret)
         commands.run("cluster", "erasure", CODE, "--yes")
         commands.create_buckets()
+        await_steady_state(options)
         generate_load(machine, "--unsigned-payload")
         send_mix(root, MIX_SECONDS)
         return stop_without_kills(machine)
