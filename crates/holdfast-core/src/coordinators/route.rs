@@ -105,7 +105,10 @@ impl CoordinatorStep<'_> {
                 let (settings, key) = (upload.settings, upload.key.clone());
                 let place = self.buckets().place(&settings, &key);
                 let is_list = matches!(upload.step, UploadStep::List { .. });
-                if !is_list && self.defers_to_other_home(origin, &place, settings.n) {
+                // Only a home sees the key's ballots at once, so busy homes would outbid any other node (rule C1).
+                let needs_home = request.what.is_strict_abort()
+                    && !self.layout().is_home(self.me(), place.partition, settings.copies());
+                if needs_home || !is_list && self.defers_to_other_home(origin, &place, settings.n) {
                     let homes = self.layout().homes(place.partition, settings.copies()).collect();
                     self.forward_to_homes(origin, request, homes);
                 } else {

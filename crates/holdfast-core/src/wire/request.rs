@@ -73,6 +73,12 @@ impl Request {
         }
     }
 
+    /// Whether this aborts an upload in a strict bucket, which takes a round (rule C5).
+    pub(crate) const fn is_strict_abort(&self) -> bool {
+        let Self::Upload(upload) = self else { return false };
+        upload.settings.strict && matches!(upload.step, UploadStep::Abort { .. })
+    }
+
     /// Whether a node needs a go-ahead before it executes this request for another node (rule D7). A late write would
     /// undo later ones. Chunk writes need none, because a chunk is the same whenever it is written.
     #[must_use]

@@ -338,3 +338,19 @@ fn a_late_abort_does_not_replace_a_damaged_completion() {
         row.info.state == UploadState::Completed
     });
 }
+
+/// A node that was no home ran the round of a strict abort itself, and busy homes outbid it until the deadline. Here
+/// it loses every round because it gets no vote.
+#[test]
+fn a_home_runs_the_round_of_a_strict_abort() {
+    let strict = BucketSettings {
+        strict: true,
+        sloppy: false,
+        ..settings(2)
+    };
+    let (mut cluster, [a, _, _, other]) = four_nodes_with_bucket(None);
+    create(&mut cluster, a, strict);
+    cluster.loses = |_, to, message| to == roles()[3] && matches!(message, Message::RoundReply { .. });
+    let abort = upload(strict, UploadStep::Abort { id: UPLOAD });
+    assert_eq!(cluster.ask(other, abort), Answer::UploadAborted);
+}
