@@ -47,7 +47,8 @@ pub enum Exemption {
     /// `LoadedFirst`: the disk has had damage, whose repair recounts whole ranges (rule Q5).
     DamagedDiskRead,
     /// `PiecesAtHome`: the run is too short for a sweep. A power cut kept a piece without its row of the worklist (rule E6), or
-    /// a handover left a piece of a chunk that had wrong parity and that no record names (rule E7).
+    /// a handover left a piece of a chunk that had wrong parity or a read error, and that no record or open upload names
+    /// (rule E7).
     StrayAwaitsSweep,
     /// `DeadSeenDown`: the observer is late by less than the time in which it was isolated and had to judge nobody (rule F3).
     ObserverWasIsolated,

@@ -44,6 +44,12 @@ impl Questions {
     }
 }
 
+/// Whether a sibling, an upload that may be open, or an unfinished proposal on this disk names the part.
+#[must_use]
+pub fn is_named(disk: &MemoryStore, part: PartId) -> bool {
+    !names(disk, &BTreeSet::from([part])).is_empty()
+}
+
 /// Where siblings, uploads and unfinished proposals name these parts. An upload that the disk lacks may be open
 /// elsewhere.
 fn names(disk: &MemoryStore, parts: &BTreeSet<PartId>) -> BTreeSet<Name> {

@@ -32,6 +32,8 @@ pub struct ChunkTruth {
     pub lost: Vec<HeldPiece>,
     /// The parity fragment that a fault has made wrong.
     pub wrong_parity: Option<PieceBody>,
+    /// A read of one of its pieces has met an I/O error.
+    pub had_read_error: bool,
     stripes: BTreeMap<Code, Vec<PieceBody>>,
 }
 
@@ -49,6 +51,7 @@ impl ChunkTruth {
             is_collected: false,
             lost: Vec::new(),
             wrong_parity: None,
+            had_read_error: false,
             stripes: BTreeMap::new(),
         }
     }

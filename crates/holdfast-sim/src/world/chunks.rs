@@ -159,7 +159,18 @@ impl World {
             ChunkFault::None
         };
         let is_unreadable = self.now_us < self.pieces_unreadable_until_us && !self.healed;
-        match of.disk.store.complete_chunk_op(token, fault) {
+        let read = of.disk.pending_reads.remove(&token);
+        let event = of.disk.store.complete_chunk_op(token, fault);
+        if let Some(chunk) = read.and_then(|id| monitor.chunks.by_id.get_mut(&id)) {
+            chunk.had_read_error |= match &event {
+                Some(StoreEvent::ChunkRead(_, Ok(Some(_))) | StoreEvent::PieceRead(_, Ok(Some(_)))) => is_unreadable,
+                Some(StoreEvent::ChunkRead(_, Err(error)) | StoreEvent::PieceRead(_, Err(error))) => {
+                    matches!(error, ReadError::Io)
+                }
+                _ => false,
+            };
+        }
+        match event {
             Some(StoreEvent::ChunkRead(token, Ok(Some(_)))) if is_unreadable => {
                 self.feed(monitor, member, Input::ChunkRead(token, Err(ReadError::Io)));
             }

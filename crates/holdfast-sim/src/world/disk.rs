@@ -51,6 +51,8 @@ pub struct RecordingDisk {
     /// A partition, and how many more listings of its chunks fail. Reads of single entries succeed.
     pub(super) index_errors: Cell<Option<(Partition, u8)>>,
     chunk_operations: Vec<ChunkToken>,
+    /// The chunk of each pending read.
+    pub(super) pending_reads: BTreeMap<ChunkToken, ChunkId>,
     removals: Vec<Vec<(Partition, ChunkId)>>,
     /// Chunks that the disk held when it was told to remove them, or when a fault took them.
     pub(super) removed: BTreeSet<(Partition, ChunkId)>,
@@ -309,11 +311,13 @@ impl Storage for RecordingDisk {
 
     fn read_piece(&mut self, token: ChunkToken, range: PieceRange) {
         self.chunk_operations.push(token);
+        self.pending_reads.insert(token, range.id.chunk);
         self.store.read_piece(token, range);
     }
 
     fn read_chunk(&mut self, token: ChunkToken, partition: Partition, id: ChunkId, from: u32, length: u32) {
         self.chunk_operations.push(token);
+        self.pending_reads.insert(token, id);
         self.store.read_chunk(token, partition, id, from, length);
     }
 

@@ -17,7 +17,7 @@ use super::reach::RECOVERED_US;
 use super::{InFlight, Process, SimulatedMachine, World};
 use crate::checkers::budget::MachineSet;
 use crate::checkers::hosts::HOSTS_OF_RAISED_DEFAULT;
-use crate::checkers::{Promise, pieces};
+use crate::checkers::{Promise, names, pieces};
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
@@ -319,10 +319,11 @@ impl World {
             monitor.chunks.by_id.values().find_map(|chunk| {
                 let was_hinted = |machine: usize| self.members[machine].disk.was_hinted(chunk.id);
                 // A piece may be synced before its row of the worklist. It was not acknowledged then, and the sweep finds it.
-                // A handover also leaves the pieces of garbage that wrong parity makes unreadable (rule E7).
+                // A handover also leaves the pieces of garbage that I/O errors or wrong parity make unreadable (rule E7).
                 let is_unreadable_garbage = || {
-                    let mut named = self.members.iter().map(|of| of.disk.named_parts());
-                    chunk.wrong_parity.is_some() && !named.any(|parts| parts.contains(&chunk.id.part))
+                    let mut disks = self.members.iter().map(|of| &of.disk.store);
+                    (chunk.wrong_parity.is_some() || chunk.had_read_error)
+                        && !disks.any(|disk| names::is_named(disk, chunk.id.part))
                 };
                 let awaits_sweep = |machine: usize| {
                     is_lenient
