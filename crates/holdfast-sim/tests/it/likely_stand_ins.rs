@@ -29,6 +29,23 @@ fn a_read_asks_beyond_the_stand_ins_that_have_returned_with_the_homes() {
     }
 }
 
+/// A home returned while a get waited for its own disk. The get counted that home, and asked no stand-in.
+#[test]
+fn a_get_asks_the_stand_ins_of_a_home_that_returns_during_it() {
+    let mut cluster = SmallCluster::new(5);
+    let roles = settled_roles(&mut cluster);
+    let reader = roles[0];
+    roles[..2].iter().for_each(|home| cluster.isolate(*home));
+    must_put(&mut cluster, 1, roles[2], sloppy_value("new", 2));
+    cluster.delay(|_, _, message| matches!(message, Message::Write(_)));
+    roles[3..].iter().for_each(|holder| cluster.join(reader, *holder));
+    cluster.hang_reads(reader);
+    cluster.begin(2, reader, get(settings(2)));
+    cluster.join(reader, roles[1]);
+    cluster.release_reads();
+    assert_eq!(shown(cluster.answer()), "new");
+}
+
 /// Only the first two stand-ins could count as absent, so a read gave up on the last holder within milliseconds.
 #[test]
 fn a_slow_stand_in_is_waited_for_if_the_other_holders_are_down() {

@@ -9,6 +9,7 @@
 //! **Invariants.** A get succeeds with fewer than R homes only with a proof that they lack no write (`proof.rs`). An
 //! error or a damaged copy is never *not found*.
 
+mod bodies;
 mod handoffs;
 mod own;
 mod patience;
@@ -92,6 +93,8 @@ pub(crate) struct GetOp {
     asks_itself: bool,
     /// Whether the get queries all homes, because R homes may all have missed a write.
     asks_all_homes: bool,
+    /// Whether the get queries likely stand-ins, because a home had just returned when it began.
+    asks_likely_stand_ins: bool,
     /// The members' reports about their hints. Set only if the get could not reach R homes (rule Q6).
     survey: Option<Box<HintSurvey>>,
     /// The writes that the get had seen in replies before it surveyed the members for hints.
@@ -143,6 +146,7 @@ impl GetOp {
             versions: seeks_current.then(VersionsAsked::default),
             asks_itself: false,
             asks_all_homes: false,
+            asks_likely_stand_ins: false,
             survey: None,
             shown_before_survey: Context::new(),
             defers_homes: false,
@@ -167,6 +171,7 @@ impl GetOp {
         self.holders = HintHolders::of(step, self.place.partition, self.settings.copies());
         let likely = likely_holders(step, &self.settings, self.place.partition);
         self.asks_all_homes = !likely.is_empty();
+        self.asks_likely_stand_ins = self.has_stand_in(step, &likely);
         for node in likely {
             if node != step.me() && self.tally.get(node).is_none() {
                 self.holders.guess(node);
@@ -239,15 +244,6 @@ impl GetOp {
         let counts = self.tally.get(node).is_some();
         if (counts || record.is_some()) && self.copies.iter().all(|(held, _)| *held != node) {
             self.copies.push((node, record));
-        }
-    }
-
-    fn add_bodies(&mut self, record: &Record, bodies: Vec<(Dot, Bytes)>) {
-        for (dot, body) in bodies {
-            let sound = record.find(dot).is_some_and(|sibling| sibling.content.is_body(&body));
-            if sound && !self.bodies.iter().any(|(own, _)| *own == dot) {
-                self.bodies.push((dot, body));
-            }
         }
     }
 
@@ -370,6 +366,9 @@ impl GetOp {
         if self.needs_survey(step) {
             return self.begin_survey(step);
         }
+        if self.has_missed_a_return(step) {
+            return self.begin_again(step);
+        }
         if self.must_reread_homes() {
             return self.reread_homes(step);
         }
@@ -438,29 +437,6 @@ impl GetOp {
         let mut homes = self.copies.iter().filter(|(node, _)| is_home(*node));
         let Some((_, first)) = homes.next() else { return false };
         homes.any(|(_, record)| record != first)
-    }
-
-    fn lacks_a_body(&self, merged: &Record) -> bool {
-        let needed = match self.wanted {
-            WantedBodies::None => &[][..],
-            WantedBodies::Newest => merged.newest().map_or(&[][..], core::slice::from_ref),
-            WantedBodies::All => merged.siblings(),
-        };
-        needed.iter().any(|sibling| {
-            sibling.content.body_length().is_some() && !self.bodies.iter().any(|(dot, _)| *dot == sibling.dot)
-        })
-    }
-
-    /// Restarts the get, and requests the bodies of all siblings. This is rare: it happens only if the siblings are
-    /// spread over several copies.
-    fn ask_for_all_bodies(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.asked_for_all = true;
-        self.wanted = if self.wanted == WantedBodies::None {
-            WantedBodies::None
-        } else {
-            WantedBodies::All
-        };
-        self.begin_again(step)
     }
 
     fn begin_again(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {

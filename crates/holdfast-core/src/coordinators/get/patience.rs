@@ -2,7 +2,7 @@
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::get::{GetOp, OwnRead, hedge_us};
-use crate::coordinators::hint_holders::{absent_stand_ins, holders_deadline_us};
+use crate::coordinators::hint_holders::{absent_stand_ins, holders_deadline_us, likely_holders};
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
@@ -28,6 +28,20 @@ impl GetOp {
         // This node's own copy and the other hint holders already had their time before the homes were queried.
         let is_prompt = |home| home != step.me() && !step.is_unresponsive(home);
         (own_hint.is_some() || homes().any(is_prompt)) && waited_us < hedge_us(step)
+    }
+
+    /// Whether a home has returned since the get chose whom to ask. Its reply may count although it has missed a write,
+    /// so the likely stand-ins must be asked as well. A survey has found all holders of hints already.
+    pub(super) fn has_missed_a_return(&self, step: &CoordinatorStep<'_>) -> bool {
+        self.survey.is_none()
+            && !self.asks_likely_stand_ins
+            && self.has_stand_in(step, &likely_holders(step, &self.settings, self.place.partition))
+    }
+
+    /// Whether any of `nodes` is no home of the key.
+    pub(super) fn has_stand_in(&self, step: &CoordinatorStep<'_>, nodes: &[NodeId]) -> bool {
+        let (partition, n) = (self.place.partition, self.settings.copies());
+        nodes.iter().any(|node| !step.layout().is_home(*node, partition, n))
     }
 
     /// Fails the get if a stand-in has sent its hint in an expired reply. That stand-in's clock is far behind, so it

@@ -152,4 +152,18 @@ impl ListOp {
             }
         }
     }
+
+    /// Repeats the last stage on the homes of each shard for which a hint holder has answered. A home may have answered
+    /// before a handoff, and the holder after it had removed its hint (rule Q4).
+    pub(super) fn ask_homes_again(&mut self, step: &CoordinatorStep<'_>) {
+        for at in 0..self.fetch.len() {
+            if core::mem::take(&mut self.fetch[at].must_reread_homes) {
+                for copy in &self.fetch[at].copies {
+                    if self.is_home(step, at, *copy) {
+                        self.asked.entry(*copy).or_default().push(at);
+                    }
+                }
+            }
+        }
+    }
 }

@@ -284,32 +284,6 @@ impl ListOp {
         self.advance(step)
     }
 
-    /// Repeats the last stage on the homes of each shard for which a hint holder has answered. A home may have answered
-    /// before a handoff, and the holder after it had removed its hint (rule Q4).
-    fn ask_homes_again(&mut self, step: &CoordinatorStep<'_>) {
-        for at in 0..self.fetch.len() {
-            if core::mem::take(&mut self.fetch[at].must_reread_homes) {
-                for copy in &self.fetch[at].copies {
-                    if self.is_home(step, at, *copy) {
-                        self.asked.entry(*copy).or_default().push(at);
-                    }
-                }
-            }
-        }
-    }
-
-    /// Queries all copies of each shard about the keys whose versions differ between them.
-    fn ask_about_differences(&mut self) {
-        let kind = self.kind();
-        for (at, fetch) in self.fetch.iter_mut().enumerate() {
-            if fetch.needs_questions(kind) {
-                for copy in &fetch.copies {
-                    self.asked.entry(*copy).or_default().push(at);
-                }
-            }
-        }
-    }
-
     /// Scans this node's copy of one shard of the current fetch.
     fn walk_own(&mut self, step: &mut CoordinatorStep<'_>, walk: &ShardWalk, at: usize) -> Result<(), Refusal> {
         let cursor = self.cursor(at);
