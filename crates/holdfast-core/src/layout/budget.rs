@@ -312,6 +312,14 @@ impl Layout {
         self.count_as_removed(now.saturating_sub(before));
     }
 
+    /// Counts as removed the members that have left since `before` while they were refilling. They had nothing to hand
+    /// over, so the pieces of their lost disks are missing until the other members have handed over.
+    pub(crate) fn remember_lost_disks(&mut self, before: &Self, facts: &CodeFacts) {
+        let has_left = |node: &&NodeId| self.role(**node).is_none() && before.may_hold_writes(**node, facts);
+        let count = facts.refilling.iter().filter(has_left).count();
+        self.count_as_removed(count);
+    }
+
     /// Lowers the budget by `count` until all members have handed over their chunks.
     pub(super) fn count_as_removed(&mut self, count: usize) {
         if count > 0 {

@@ -62,7 +62,11 @@ impl SurveyOp {
         let has_handed_over = |node| self.reports.get(&node).is_some_and(|report| report.has_handed_over);
         if !layout.is_joint() {
             let partitions_count = layout.step_partitions_count(step.me(), step.stored_bytes());
-            return layout.after_reports(has_handed_over, partitions_count);
+            let mut next = layout.after_reports(has_handed_over, partitions_count)?;
+            if !layout.chunk_holders().all(has_handed_over) {
+                next.remember_lost_disks(layout, &step.code_facts());
+            }
+            return Some(next);
         }
         // Needs reports from a majority of the voters, which knows every bucket, and so every N that must be filled.
         let heard = layout.voters().filter(|voter| self.reports.contains_key(voter)).count();

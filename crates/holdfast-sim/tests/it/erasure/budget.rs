@@ -385,6 +385,31 @@ fn a_refill_waits_for_a_draining_member() {
     });
 }
 
+/// Seed 9741015: a draining member lost its disk, so it had nothing to hand over. It left, and the budget forgot the loss.
+#[test]
+fn a_lost_disk_counts_after_its_draining_member_has_left() {
+    must_hold(comparing_with::<0, 0, 4>(), |cluster, [a, b, c, _]| {
+        write(cluster, a);
+        cluster.loses = |_, _, message| {
+            matches!(message, Message::WriteChunk { .. })
+                || is_make(message)
+                || piece_request(message) == Some(&PieceRequest::Compared)
+        };
+        erase(cluster, c);
+        edit(cluster, a, LayoutEdit::Drain(node_at(b)));
+        wait_for_layout(cluster, a, |layout| !layout.is_joint());
+        cluster.wipe(b, true);
+        let has_left = |cluster: &SmallCluster| cluster.nodes[a].0.layout().role(node_at(b)).is_none();
+        assert!(happens(cluster, 10 * MINUTE_MS, has_left));
+        assert!(!survives(cluster, 1));
+        let has_held = is_promise_true(cluster, a);
+        cluster.loses = |_, _, _| false;
+        wait_for_layout(cluster, a, is_at_rest);
+        assert_eq!(cluster.nodes[a].0.budget().disks, 1);
+        has_held && is_promise_true(cluster, a)
+    });
+}
+
 /// The layout of [`layout_of`], with a spare on the first host.
 fn with_spare(k: u8, disks: usize, hosts: usize) -> Layout {
     let spare = Member {
