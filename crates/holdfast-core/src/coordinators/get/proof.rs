@@ -115,9 +115,6 @@ impl GetOp {
         if self.is_written_on_this_side(step, survey) && !self.is_older_than_former_home(survey) {
             return None;
         }
-        if !self.tally.is_met_by_homes() && self.lacks_change_of_former_home(survey) {
-            return Some(self.unreachable_fault());
-        }
         // Fail the get if one home stands in for another: then nobody stored hints, so missed writes left no trace.
         if (self.tally.stand_ins(Vote::Yes)).any(|(_, node)| self.tally.homes().any(|home| home == node)) {
             return Some(self.unreachable_fault());
@@ -137,34 +134,13 @@ impl GetOp {
     /// Whether a former home has stored a later change of the key than the get has found. A former home answers reads
     /// only from its hints, so no reply shows that change.
     fn is_older_than_former_home(&self, survey: &HintSurvey) -> bool {
+        // For the null version, a former home reports the highest tick of all versions. A get of `versionId=null` must
+        // ignore that tick, because other versions do not change the null version.
+        if self.versions.is_none() && self.place.version.is_null() && self.settings.versioning.has_versions() {
+            return false;
+        }
         let mut records = self.copies.iter().filter_map(|(_, record)| record.as_ref());
-        !self.ignores_former_tick() && records.all(|record| record.tick_max() < survey.former_tick())
-    }
-
-    /// Whether a former home has a change of the key that no reply shows. It took that write as a home, possibly when
-    /// no member could take a hint, so a witness does not prove that the answering home has it.
-    fn lacks_change_of_former_home(&self, survey: &HintSurvey) -> bool {
-        // A former home counts the removal of a version as the next tick, so the same removal must count alike here.
-        let tick_of = |record: &Record| {
-            if record.is_tombstone() && (self.versions.is_some() || !self.place.version.is_null()) {
-                record.tick_max().next()
-            } else {
-                record.tick_max()
-            }
-        };
-        let records = self.copies.iter().filter_map(|(_, record)| record.as_ref());
-        let found = records.map(tick_of).max().unwrap_or_default();
-        let shown = match &self.versions {
-            Some(asked) if found < asked.highest => asked.highest.next(),
-            _ => found,
-        };
-        !self.ignores_former_tick() && shown < survey.former_tick()
-    }
-
-    /// For the null version, a former home reports the highest tick of all versions. A get of `versionId=null` must
-    /// ignore that tick, because other versions do not change the null version.
-    fn ignores_former_tick(&self) -> bool {
-        self.versions.is_none() && self.place.version.is_null() && self.settings.versioning.has_versions()
+        records.all(|record| record.tick_max() < survey.former_tick())
     }
 
     /// Whether the record was written while the silent homes were away. Such a record stays readable on this side of a
