@@ -86,6 +86,11 @@ def test_a_checked_listing_needs_the_right_to_read_each_object(site):
         entries = Page(answer.read()).entries
     assert {key_of(entry): entry.findtext(".//{*}X-Amz-Meta-Mtime") for entry in entries} == {"public": "1", "secret": None}
 
+    url = s3.generate_presigned_url("list_objects_v2", Params={"Bucket": "files"})
+    with HTTP.open(urllib.request.Request(url, headers={"x-holdfast-check": "head"}), timeout=60) as answer:
+        entries = Page(answer.read()).entries
+    assert {key_of(entry): entry.findtext(".//{*}X-Amz-Meta-Mtime") for entry in entries} == {"public": None, "secret": None}
+
 
 @pytest.mark.soak
 def test_objects_whose_chunks_are_lost_are_replaced(new_site):

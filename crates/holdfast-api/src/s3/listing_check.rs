@@ -14,27 +14,32 @@ use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::access::{OpenBucket, WantedAction};
 use holdfast_s3::model::evidence::CHECK_HEADER;
 use holdfast_s3::response::listings::ObjectSummary;
+use tokio::sync::Mutex;
 
 use super::data_check::{PRESENT, data_state};
 use super::dispatch::Call;
 
-/// Objects of one page that are checked at a time. Each may probe several chunks at once.
+/// Objects of one page whose records are read at a time.
 const CHECKS_AT_ONCE: usize = 8;
 /// The time for the checks of one page. The remaining entries stay unchecked, so that slow checks fail no listing.
 const PAGE_CHECKED_WITHIN: Duration = Duration::from_secs(5);
 
 impl Call {
     /// The check that the listing asks for. During an import there is none, because it would ask the source for each key.
+    /// A presigned URL has none either, because its signer has allowed only the listing.
     pub(super) fn listing_check(&self, bucket: &OpenBucket) -> Option<ListingCheck> {
         let name = self.request.head.headers.get(CHECK_HEADER)?.to_str().ok()?;
-        ListingCheck::parse(name).filter(|_| !bucket.settings.is_importing())
+        ListingCheck::parse(name).filter(|_| !bucket.settings.is_importing() && !self.caller.source.is_presigned())
     }
 
     pub(super) async fn check_entries(&self, check: ListingCheck, entries: &mut [ObjectSummary<'_>]) {
+        (self.caller.source).audit(|record| record.detail = format!("with the check {}", check.name()));
+        // A tenant's limit on costly requests assumes that each request probes the chunks of one object at a time.
+        let probing = &Mutex::new(());
         let mut checks = Vec::new();
         for entry in entries {
             checks.push(async move {
-                entry.details.headers = Box::pin(self.checked_headers(check, entry)).await;
+                entry.details.headers = Box::pin(self.checked_headers(check, entry, probing)).await;
                 // Yields, because reads of cached rows never wait, and a whole page of them would delay other requests.
                 tokio::task::yield_now().await;
             });
@@ -43,7 +48,12 @@ impl Call {
         let _ = tokio::time::timeout(PAGE_CHECKED_WITHIN, all).await;
     }
 
-    async fn checked_headers(&self, check: ListingCheck, entry: &ObjectSummary<'_>) -> Option<Vec<(String, String)>> {
+    async fn checked_headers(
+        &self,
+        check: ListingCheck,
+        entry: &ObjectSummary<'_>,
+        probing: &Mutex<()>,
+    ) -> Option<Vec<(String, String)>> {
         let wanted = WantedAction {
             headers: Some(&self.request.head.headers),
             ..WantedAction::on_object("GetObject", entry.key)
@@ -53,6 +63,7 @@ impl Call {
         let found = object.unlock(object.get(WantedBodies::None).await.ok()?).await.ok()?;
         let content = &found.sibling.content;
         let is_listed = content.etag == entry.etag && content.size == entry.size;
+        let _probing = probing.lock().await;
         if !is_listed || (check == ListingCheck::Data && data_state(object, &found).await != PRESENT) {
             return None;
         }

@@ -78,7 +78,11 @@ async fn answer_until_goodbye(
         if files.is_retired(&lender.buffers) {
             return Err(io::Error::other("new bodies lie in another file of shared buffers"));
         }
-        for record in records.chunks(REQUEST_BYTES) {
+        for (index, record) in records.chunks(REQUEST_BYTES).enumerate() {
+            // Neither a cached read nor a full socket ever waits, so a backlog would keep other tasks from this thread.
+            if index > 0 {
+                tokio::task::yield_now().await;
+            }
             if record == GOODBYE {
                 return Ok(());
             }
