@@ -8,7 +8,7 @@ from scale import page
 from scale.figures import INSTALLED, Cell, Table
 
 ORDER = ["first", "second"]
-WORDS_MAX = 3100
+WORDS_MAX = 3000
 
 
 @pytest.fixture

@@ -26,10 +26,16 @@ const PAGE_CHECKED_WITHIN: Duration = Duration::from_secs(5);
 
 impl Call {
     /// The check that the listing asks for. During an import there is none, because it would ask the source for each key.
-    /// A presigned URL has none either, because its signer has allowed only the listing.
     pub(super) fn listing_check(&self, bucket: &OpenBucket) -> Option<ListingCheck> {
         let name = self.request.head.headers.get(CHECK_HEADER)?.to_str().ok()?;
-        ListingCheck::parse(name).filter(|_| !bucket.settings.is_importing() && !self.caller.source.is_presigned())
+        ListingCheck::parse(name).filter(|_| !bucket.settings.is_importing() && !self.is_check_added_to_url())
+    }
+
+    /// Whether the request is a presigned URL that does not sign the check's header. Its signer has allowed only a listing.
+    fn is_check_added_to_url(&self) -> bool {
+        let has = |name| self.request.parameter(name).is_some();
+        let signed = self.request.parameter("X-Amz-SignedHeaders").unwrap_or_default();
+        has("Signature") || has("X-Amz-Signature") && !signed.split(';').any(|name| name == CHECK_HEADER)
     }
 
     pub(super) async fn check_entries(&self, check: ListingCheck, entries: &mut [ObjectSummary<'_>]) {

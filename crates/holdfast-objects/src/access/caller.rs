@@ -16,7 +16,7 @@ use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::model::write_conditions::WriteConditions;
 use holdfast_s3::policy::{ObjectTags, PolicyRequest, RequestSteps, judged_action};
 use holdfast_s3::request::ListingScope;
-use holdfast_s3::signature::{AuthType, SignatureFacts};
+use holdfast_s3::signature::SignatureFacts;
 use holdfast_s3::sts::denials_in;
 use http::header::{REFERER, USER_AGENT};
 use http::{HeaderMap, HeaderValue};
@@ -140,11 +140,6 @@ impl RequestSource {
             signature: Some(signature),
             ..self
         }
-    }
-
-    /// Whether the signature is in the URL, whose holder can add headers that the signer never saw.
-    pub fn is_presigned(&self) -> bool {
-        self.signature.is_some_and(|facts| facts.auth_type == AuthType::Query)
     }
 
     /// Sets the request id from `request_id::next_log_id`, which events and the log of deletions show.
