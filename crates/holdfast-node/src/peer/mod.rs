@@ -223,6 +223,8 @@ pub struct PeerStatus {
     pub tls_fallbacks: u64,
     /// Large payloads that went through the Unix socket, because shared memory had no room for them.
     pub unshared_payloads: u64,
+    /// Ranges of this neighbour's disk that were read through the cores, because its socket for reads was failing or late.
+    pub read_fallbacks: u64,
 }
 
 /// This node's outgoing connection state for one other member.
@@ -569,6 +571,7 @@ impl PeerConnections {
                 dial_waits: count.dial_waits.load(Ordering::Relaxed),
                 tls_fallbacks: count.tls_fallbacks.load(Ordering::Relaxed),
                 unshared_payloads: count.unshared_payloads.load(Ordering::Relaxed),
+                read_fallbacks: peer.reads.fallbacks(),
             }
         };
         peers.values().map(|(peer, _)| status(peer)).collect()

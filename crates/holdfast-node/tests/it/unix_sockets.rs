@@ -25,10 +25,11 @@ async fn pair(scratch: &TestDirectory, are_workers: [bool; 2]) -> (Vec<TestNode>
     (nodes, hello)
 }
 
-/// The kernel lists an accepted socket under the name of its listener.
+/// The kernel lists an accepted socket under the name of its listener. That name ends the line, whereas the name of the
+/// listener for neighbours' reads only begins with it.
 fn accepted_count(hello: &Hello) -> usize {
     let sockets = std::fs::read("/proc/net/unix").expect("Linux");
-    let name = format!("@holdfast/{:032x}", hello.process);
+    let name = format!("@holdfast/{:032x}\n", hello.process);
     String::from_utf8_lossy(&sockets)
         .matches(&name)
         .count()

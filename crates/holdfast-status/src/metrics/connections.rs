@@ -23,6 +23,11 @@ pub(super) fn write(page: &mut MetricsPage, peers: &[PeerStatus], layout: &Layou
         peers.iter().map(|peer| peer.unshared_payloads).sum::<u64>(),
     );
     page.single(
+        "holdfast_worker_read_fallbacks_total",
+        "Ranges that this worker has requested as messages, because the worker that holds them failed a read or was late.",
+        peers.iter().map(|peer| peer.read_fallbacks).sum::<u64>(),
+    );
+    page.single(
         "holdfast_dial_waits_total",
         "Attempts to connect to a member that had to wait, because too many others were being retried after a timeout.",
         peers.iter().map(|peer| peer.dial_waits).sum::<u64>(),
@@ -61,6 +66,7 @@ mod tests {
             dial_waits: 100 * id,
             tls_fallbacks: id,
             unshared_payloads: 10 * id,
+            read_fallbacks: 1_000 * id,
         };
         let mut page = MetricsPage(String::new());
         write(&mut page, &[2, 3].map(peer), &layout, NodeId(1));
@@ -69,6 +75,7 @@ mod tests {
             [
                 "holdfast_worker_tls_fallbacks_total 2",
                 "holdfast_worker_shared_memory_full_total 50",
+                "holdfast_worker_read_fallbacks_total 5000",
                 "holdfast_dial_waits_total 500"
             ]
         );

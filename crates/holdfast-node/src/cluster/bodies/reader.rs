@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::{BodyForm, CHUNK_BYTES, Manifest, ManifestPart};
+use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{Answer, ReadChunk, ReadFault, Request};
 use holdfast_store::{CachedRead, RANGE_BYTES};
@@ -44,7 +45,7 @@ const RANGE_DEADLINE_MS: u32 = 20_000;
 const AHEAD_BYTES: usize = CHUNK_BYTES as usize;
 /// How many bytes a download reads from the page cache at a time. So few stay in the processor's cache from the read
 /// over the checksum to the socket.
-const CACHED_BYTES: u32 = 256 * 1024;
+const CACHED_BYTES: u32 = 4 * BLOCK_BYTES;
 /// How long a download waits for a local disk that completes no reads. The core waits as long for a node.
 const DISK_WAIT: Duration = Duration::from_millis(400);
 /// How long a download waits for one range from the local disk while that disk completes other reads.

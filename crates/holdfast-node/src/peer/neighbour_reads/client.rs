@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +32,7 @@ pub(in crate::peer) struct NeighbourReader {
     connection: Mutex<Option<Connection>>,
     /// Signalled by a read that finds no connection.
     wanted: Notify,
+    fallbacks: AtomicU64,
 }
 
 struct Connection {
@@ -64,6 +66,7 @@ impl NeighbourReader {
         let (now, oldest) = (Instant::now(), connection.pending.values().next());
         let is_overdue = oldest.is_some_and(|(asked, _)| now >= *asked + OVERDUE);
         if is_overdue || now < connection.paused_until || connection.pending.len() >= PENDING_MAX {
+            self.fallbacks.fetch_add(1, Ordering::Relaxed);
             return None;
         }
         connection.last_number += 1;
@@ -73,6 +76,11 @@ impl NeighbourReader {
         drop(locked);
         socket.send(&ReadRequest { number, range }.encode());
         Some(receiver)
+    }
+
+    /// How many reads the connected neighbour has failed, or was not given because it was late, busy or had just failed.
+    pub(in crate::peer) fn fallbacks(&self) -> u64 {
+        self.fallbacks.load(Ordering::Relaxed)
     }
 
     /// Connects to the worker `process` whenever reads want it, and delivers its replies. Runs until it is dropped.
@@ -126,7 +134,10 @@ impl NeighbourReader {
         };
         match (connection.pending.remove(&number), bytes) {
             (Some((_, sender)), Some(bytes)) => drop(sender.send(bytes)),
-            _ => connection.paused_until = Instant::now() + PAUSE,
+            _ => {
+                self.fallbacks.fetch_add(1, Ordering::Relaxed);
+                connection.paused_until = Instant::now() + PAUSE;
+            }
         }
     }
 

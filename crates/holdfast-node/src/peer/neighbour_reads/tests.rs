@@ -156,6 +156,7 @@ async fn a_failed_or_oversized_read_pauses_the_reads() {
     let oversized = workers.reader.read(range(RANGE_BYTES + 1)).expect("taken");
     assert!(oversized.await.is_err() && workers.reader.read(range(1)).is_none());
     assert!(workers.disk.is_empty());
+    assert_eq!(workers.reader.fallbacks(), 4);
 }
 
 #[tokio::test(start_paused = true)]
