@@ -61,18 +61,15 @@ impl BlockSealer {
     }
 }
 
-/// The range of one part's plaintext that a `BlockOpener` has still to return.
-struct WantedPart {
-    id: PartId,
-    size: u64,
-    range: Range<u64>,
-    cipher: Option<LessSafeKey>,
-}
-
 /// Decrypts a range of a body, block by block.
 pub(crate) struct BlockOpener {
     key: Arc<BodyKey>,
-    parts: VecDeque<WantedPart>,
+    /// The ids and plaintext sizes of the parts that have bytes in `rest`. A slow download may keep 10,000 for hours.
+    parts: VecDeque<(PartId, u64)>,
+    /// The plaintext that has still to be returned, counted from the start of the first of `parts`.
+    rest: Range<u64>,
+    /// The cipher of the first of `parts`, once it was needed.
+    cipher: Option<LessSafeKey>,
     block: Vec<u8>,
 }
 
@@ -83,28 +80,28 @@ impl BlockOpener {
         all: impl IntoIterator<Item = (PartId, u64)>,
         wanted: &Range<u64>,
     ) -> (Self, Range<u64>) {
-        let (mut parts, mut stored) = (VecDeque::new(), 0..0);
+        let all = all.into_iter();
+        let (mut parts, mut rest, mut stored) = (VecDeque::with_capacity(all.size_hint().0), 0..0, 0..0);
         let (mut plain_at, mut sealed_at) = (0, 0);
         for (id, size) in all {
             let range = wanted.start.saturating_sub(plain_at)..wanted.end.saturating_sub(plain_at).min(size);
             if !range.is_empty() {
                 if parts.is_empty() {
+                    rest = range.start..wanted.end - plain_at;
                     stored.start = sealed_at + range.start / PLAIN_BLOCK_BYTES * SEALED_BLOCK_BYTES;
                 }
                 stored.end = sealed_at + sealed_bytes(range.end.next_multiple_of(PLAIN_BLOCK_BYTES).min(size));
-                parts.push_back(WantedPart {
-                    id,
-                    size,
-                    range,
-                    cipher: None,
-                });
+                parts.push_back((id, size));
             }
             (plain_at, sealed_at) = (plain_at + size, sealed_at + sealed_bytes(size));
         }
+        parts.shrink_to_fit();
         (
             Self {
                 key,
                 parts,
+                rest,
+                cipher: None,
                 block: Vec::new(),
             },
             stored,
@@ -113,19 +110,21 @@ impl BlockOpener {
 
     /// Decrypts the next block, and returns its wanted bytes. `None`: `sealed` is used up, or the range is complete.
     pub(crate) fn next(&mut self, sealed: &mut Bytes) -> Option<Result<Bytes, ReadFault>> {
-        let part = self.parts.front_mut()?;
-        let number = part.range.start / PLAIN_BLOCK_BYTES;
+        let (id, size) = *self.parts.front()?;
+        let number = self.rest.start / PLAIN_BLOCK_BYTES;
         let from = number * PLAIN_BLOCK_BYTES;
-        let length = PLAIN_BLOCK_BYTES.min(part.size - from);
+        let length = PLAIN_BLOCK_BYTES.min(size - from);
         let mut block = fill(&mut self.block, length + TAG_BYTES, sealed).then(|| std::mem::take(&mut self.block))?;
-        let cipher = part.cipher.get_or_insert_with(|| self.key.cipher(part.id));
+        let cipher = self.cipher.get_or_insert_with(|| self.key.cipher(id));
         if cipher.open_in_place(nonce(number), Aad::empty(), &mut block).is_err() {
             return Some(Err(ReadFault::Damaged));
         }
-        let wanted = (part.range.start - from) as usize..(part.range.end - from).min(length) as usize;
-        part.range.start = from + length;
-        if part.range.is_empty() {
+        let wanted = (self.rest.start - from) as usize..(self.rest.end - from).min(length) as usize;
+        self.rest.start = from + length;
+        if self.rest.start >= self.rest.end.min(size) {
             self.parts.pop_front();
+            self.rest = 0..self.rest.end.saturating_sub(size);
+            self.cipher = None;
         }
         Some(Ok(Bytes::from(block).slice(wanted)))
     }
@@ -204,6 +203,17 @@ mod tests {
         moved.copy_within(block..2 * block, 0);
         for (key, sealed) in [(8, sealed()), (7, flipped), (7, moved)] {
             assert_eq!(open(key, &sealed, 0..1), Err(ReadFault::Damaged));
+        }
+    }
+
+    /// The download of an encrypted object with 10,000 parts kept a list of 1 MiB, which nothing was charged for.
+    #[test]
+    fn an_opener_keeps_32_bytes_for_each_part_of_its_range() {
+        for count in [1_u64, 10_000] {
+            let all = (0..10_000).map(|id| (PartId(id), BLOCK));
+            let (opener, _) = BlockOpener::new(Arc::new(BodyKey::fixed(7)), all, &(0..count * BLOCK));
+            let heap_bytes = opener.parts.capacity() * size_of_val(&opener.parts[0]);
+            assert!(heap_bytes as u64 <= 32 * count, "{heap_bytes}");
         }
     }
 }

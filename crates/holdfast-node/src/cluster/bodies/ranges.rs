@@ -3,14 +3,19 @@
 //! A read lies within one data fragment where it can, so that one home answers it and nothing is copied. A
 //! missing fragment is rebuilt from k others, which also hold the rest of the chunk. So all that is wanted of
 //! such a chunk is best read at once.
+//!
+//! **Weak**: a download keeps 32 bytes for each part of its range, and no memory pool is charged for them.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use holdfast_core::types::content::Manifest;
+use holdfast_core::types::content::ManifestPart;
 use holdfast_core::types::erasure::{BLOCK_BYTES, Stripe};
-use holdfast_core::types::ids::ChunkId;
+use holdfast_core::types::ids::{ChunkId, PartId};
 use holdfast_store::RANGE_BYTES;
+
+/// How many ranges of chunks a plan cuts in advance. A download reserves its memory by their lengths.
+const NEXT_RANGES: usize = 3;
 
 /// The stripe of a chunk, as a node's layout and connections show it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -103,44 +108,122 @@ impl ChunkRange {
     }
 }
 
-/// Cuts a range of a body at the boundaries of its chunks.
-pub(super) fn chunk_ranges(manifest: &Manifest, range: Range<u64>) -> VecDeque<ChunkRange> {
-    let mut ranges = VecDeque::new();
-    let mut part_start = 0u64;
-    for part in &manifest.parts {
-        let part_end = part_start + part.size;
-        let mut at = range.start.max(part_start);
-        let end = range.end.min(part_end);
-        let chunk_bytes = u64::from(part.chunk_bytes.max(1));
-        while at < end {
-            let within = at - part_start;
-            let (index, from) = (within / chunk_bytes, within % chunk_bytes);
+/// What a plan keeps of a [`ManifestPart`].
+#[derive(Clone, Copy)]
+struct PlannedPart {
+    id: PartId,
+    size: u64,
+    chunk_bytes: u32,
+}
+
+/// What a download has still to read. The plan cuts it at the boundaries of chunks only as the download advances,
+/// because a list of all chunks would take 1.2 MB for 100 GiB.
+#[derive(Default)]
+pub(super) struct DownloadPlan {
+    /// The ranges that come next. There are fewer than [`NEXT_RANGES`] only if `parts` is empty.
+    next: VecDeque<ChunkRange>,
+    /// The parts that have bytes in `rest`.
+    parts: VecDeque<PlannedPart>,
+    /// The bytes that follow `next`, counted from the start of the first of `parts`.
+    rest: Range<u64>,
+}
+
+impl DownloadPlan {
+    /// Plans to read `range` of the body that consists of `parts`.
+    pub(super) fn new(parts: &[ManifestPart], range: Range<u64>) -> Self {
+        let mut plan = Self {
+            parts: VecDeque::with_capacity(parts.len()),
+            ..Self::default()
+        };
+        let mut part_start = 0_u64;
+        for part in parts {
+            let part_end = part_start + part.size;
+            if range.start.max(part_start) < range.end.min(part_end) {
+                if plan.parts.is_empty() {
+                    plan.rest = range.start.saturating_sub(part_start)..range.end - part_start;
+                }
+                plan.parts.push_back(PlannedPart {
+                    id: part.id,
+                    size: part.size,
+                    chunk_bytes: part.chunk_bytes,
+                });
+            }
+            part_start = part_end;
+        }
+        plan.parts.shrink_to_fit();
+        plan.cut_next();
+        plan
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.next.is_empty()
+    }
+
+    pub(super) fn front(&self) -> Option<&ChunkRange> {
+        self.next.front()
+    }
+
+    /// The total length of the first [`NEXT_RANGES`] ranges.
+    pub(super) fn next_bytes(&self) -> usize {
+        self.next
+            .iter()
+            .take(NEXT_RANGES)
+            .map(|wanted| wanted.range.len())
+            .sum()
+    }
+
+    /// Removes the `length` bytes that a read covers from the first range.
+    pub(super) fn advance(&mut self, length: u32) {
+        self.next.pop_front_if(|wanted| {
+            wanted.range.start += length;
+            wanted.range.is_empty()
+        });
+        self.cut_next();
+    }
+
+    /// Undoes the last [`Self::advance`] that has not been undone, which has removed `taken`.
+    pub(super) fn put_back(&mut self, taken: ChunkRange) {
+        let follows = |wanted: &&mut ChunkRange| wanted.id == taken.id && wanted.range.start == taken.range.end;
+        match self.next.front_mut().filter(follows) {
+            Some(wanted) => wanted.range.start = taken.range.start,
+            None => self.next.push_front(taken),
+        }
+    }
+
+    fn cut_next(&mut self) {
+        while self.next.len() < NEXT_RANGES
+            && let Some(part) = self.parts.front().copied()
+        {
+            let (at, end) = (self.rest.start, self.rest.end.min(part.size));
+            let chunk_bytes = u64::from(part.chunk_bytes.max(1));
+            let (index, from) = (at / chunk_bytes, at % chunk_bytes);
             let length = (chunk_bytes - from).min(end - at);
-            ranges.push_back(ChunkRange {
+            self.next.push_back(ChunkRange {
                 id: ChunkId {
                     part: part.id,
                     index: index as u32,
                 },
-                chunk_length: part.chunk_length(index),
+                chunk_length: (part.size - (at - from)).min(u64::from(part.chunk_bytes)) as u32,
                 range: from as u32..(from + length) as u32,
             });
-            at += length;
+            self.rest.start += length;
+            if self.rest.start == end {
+                self.parts.pop_front();
+                self.rest = 0..self.rest.end - end;
+            }
         }
-        part_start = part_end;
     }
-    ranges
 }
 
 #[cfg(test)]
 mod tests {
-    use holdfast_core::types::content::{CHUNK_BYTES, ManifestPart};
+    use holdfast_core::types::content::CHUNK_BYTES;
     use holdfast_core::types::erasure::Code;
-    use holdfast_core::types::ids::PartId;
     use proptest::prelude::{any, proptest};
 
     use super::*;
 
-    fn manifest(sizes: &[u64], chunk_bytes: u32) -> Manifest {
+    fn plan_of(sizes: &[u64], chunk_bytes: u32, range: Range<u64>) -> DownloadPlan {
         let part = |(at, size): (usize, &u64)| ManifestPart {
             id: PartId(at as u128),
             number: at as u16 + 1,
@@ -148,25 +231,61 @@ mod tests {
             chunk_bytes,
             checksums: Vec::new(),
         };
-        Manifest {
-            parts: sizes.iter().enumerate().map(part).collect(),
+        let parts: Vec<_> = sizes.iter().enumerate().map(part).collect();
+        DownloadPlan::new(&parts, range)
+    }
+
+    fn ranges_of(mut plan: DownloadPlan) -> Vec<ChunkRange> {
+        let mut ranges = Vec::new();
+        while let Some(wanted) = plan.front().cloned() {
+            plan.advance(wanted.range.end - wanted.range.start);
+            ranges.push(wanted);
         }
+        ranges
     }
 
     #[test]
     fn the_ranges_of_chunks_cover_exactly_the_range() {
-        let manifest = manifest(&[25, 0, 7], 10);
+        let chunk_ranges = |range| ranges_of(plan_of(&[25, 0, 7], 10, range));
         for from in 0..32 {
             for to in from..=32 {
-                let ranges = chunk_ranges(&manifest, from..to);
+                let ranges = chunk_ranges(from..to);
                 let total: usize = ranges.iter().map(|wanted| wanted.range.len()).sum();
                 assert_eq!(total as u64, to - from);
                 assert!(ranges.iter().all(|wanted| wanted.range.end <= wanted.chunk_length));
             }
         }
-        let last = chunk_ranges(&manifest, 24..27).into_iter();
+        let last = chunk_ranges(24..27).into_iter();
         let last = last.map(|wanted| (wanted.id.part.0, wanted.id.index, wanted.chunk_length, wanted.range));
         assert_eq!(Vec::from_iter(last), [(0, 2, 5, 4..5), (2, 0, 7, 0..2)]);
+    }
+
+    /// A download kept a range for each chunk, so 1,536 slow viewers of 100 GiB held 1.9 GB.
+    #[test]
+    fn a_plan_grows_only_with_the_parts_of_its_range() {
+        let heap_bytes = |plan: DownloadPlan| {
+            plan.next.capacity() * size_of::<ChunkRange>() + plan.parts.capacity() * size_of::<PlannedPart>()
+        };
+        let sizes = vec![10_u64 << 20; 10_000];
+        assert!(heap_bytes(plan_of(&[100 << 30], CHUNK_BYTES, 0..u64::MAX)) < 512);
+        assert!(heap_bytes(plan_of(&sizes, CHUNK_BYTES, (1 << 30)..(1 << 30) + 100)) < 512);
+        assert!(heap_bytes(plan_of(&sizes, CHUNK_BYTES, 0..u64::MAX)) < 32 * sizes.len() + 512);
+    }
+
+    #[test]
+    fn reads_that_are_put_back_restore_the_plan() {
+        let (mut plan, mut reads) = (plan_of(&[25, 0, 47], 10, 3..70), Vec::new());
+        for length in [4, 3, 10, 5, 10, 2] {
+            let mut read = plan.front().cloned().expect("more is wanted");
+            read.range.end = read.range.start + length;
+            plan.advance(length);
+            reads.push(read);
+        }
+        assert_eq!(plan.next_bytes(), 8 + 10 + 10);
+        while let Some(read) = reads.pop() {
+            plan.put_back(read);
+        }
+        assert_eq!(ranges_of(plan), ranges_of(plan_of(&[25, 0, 47], 10, 3..70)));
     }
 
     proptest! {
@@ -176,7 +295,7 @@ mod tests {
         ) {
             let stripe = Stripe { code: Code::new(k, 2).expect("valid"), chunk_length, block_bytes: BLOCK_BYTES };
             let range = u64::from(from % chunk_length)..u64::MAX;
-            let mut wanted = chunk_ranges(&manifest(&[chunk_length.into()], CHUNK_BYTES), range).remove(0).expect("one");
+            let mut wanted = ranges_of(plan_of(&[chunk_length.into()], CHUNK_BYTES, range)).remove(0);
             while !wanted.range.is_empty() {
                 let cut = wanted.small_cut(Some(StripeState { stripe, missing }));
                 let read = wanted.range.start..wanted.range.start + cut.length;

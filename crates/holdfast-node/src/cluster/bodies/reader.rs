@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::content::{BodyForm, CHUNK_BYTES, Manifest, ManifestPart};
+use holdfast_core::types::content::{BodyForm, CHUNK_BYTES, ManifestPart};
 use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{Answer, ReadChunk, ReadFault, Request};
@@ -33,7 +33,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::cluster::ClusterClient;
 use crate::cluster::bodies::last_resort::read_as_last_resort;
-use crate::cluster::bodies::ranges::{ChunkRange, StripeState, chunk_ranges};
+use crate::cluster::bodies::ranges::{ChunkRange, DownloadPlan, StripeState};
 use crate::cluster::bodies::window::{ClientPace, DiskPace, KEEPS_UP, StreamWindow};
 use crate::cluster::fair_pool::{PoolShare, Tenant};
 use crate::cluster::requests::NO_REQUEST_ID;
@@ -68,7 +68,8 @@ pub trait LocalChunks: Sync {
     /// Begins to read a range from the disk. The channel closes if the read fails.
     fn read(&self, read: &ReadChunk) -> oneshot::Receiver<Bytes>;
 
-    /// Does the same for a range on the disk of another worker of this machine. Returns `None` if the core must read it.
+    /// Begins to read a range from the disk of another worker of this machine. The channel closes if the read fails.
+    /// Returns `None` if the core must read the range.
     fn read_from_neighbour(&self, _: &ReadChunk) -> Option<oneshot::Receiver<Bytes>> {
         None
     }
@@ -129,7 +130,7 @@ pub struct BodyReader {
     client: ClusterClient,
     tenant: Tenant,
     settings: BucketSettings,
-    wanted: VecDeque<ChunkRange>,
+    wanted: DownloadPlan,
     /// What `next` returns without reading: an inline body, the remainder of a long range, or an error.
     ready: Option<Result<Bytes, ReadFault>>,
     /// The ranges that are being read ahead. They precede those in `wanted`.
@@ -160,7 +161,7 @@ impl BodyReader {
         row: &Bytes,
         range: Range<u64>,
     ) -> Self {
-        let mut reader = Self::of(client, settings, VecDeque::new());
+        let mut reader = Self::of(client, settings, DownloadPlan::default());
         match form {
             BodyForm::Empty => {}
             BodyForm::Inline { .. } => {
@@ -169,7 +170,7 @@ impl BodyReader {
                 reader.ready = Some(Ok(row.slice(from.min(to)..to))).filter(|_| from < to);
             }
             BodyForm::Manifest { .. } => match decode_manifest(row) {
-                Ok(manifest) => reader.wanted = chunk_ranges(&manifest, range),
+                Ok(manifest) => reader.wanted = DownloadPlan::new(&manifest.parts, range),
                 Err(_) => reader.ready = Some(Err(ReadFault::Damaged)),
             },
         }
@@ -179,8 +180,7 @@ impl BodyReader {
     /// A reader of `range` of one part. No sibling need refer to the part.
     #[must_use]
     pub fn part(client: &ClusterClient, settings: BucketSettings, part: ManifestPart, range: Range<u64>) -> Self {
-        let manifest = Manifest { parts: vec![part] };
-        Self::of(client, settings, chunk_ranges(&manifest, range))
+        Self::of(client, settings, DownloadPlan::new(&[part], range))
     }
 
     /// Charges the body's memory to this tenant's share.
@@ -190,7 +190,7 @@ impl BodyReader {
         self
     }
 
-    fn of(client: &ClusterClient, settings: BucketSettings, wanted: VecDeque<ChunkRange>) -> Self {
+    fn of(client: &ClusterClient, settings: BucketSettings, wanted: DownloadPlan) -> Self {
         Self {
             client: client.clone(),
             tenant: Tenant::default(),
@@ -253,7 +253,7 @@ impl BodyReader {
             self.read_range().await?
         };
         let Ok(bytes) = result else {
-            self.wanted.clear();
+            self.wanted = DownloadPlan::default();
             self.ahead.clear();
             return Some(result);
         };
@@ -276,7 +276,7 @@ impl BodyReader {
         let Some(_memory) = self.reserve_block(cut.memory_bytes as usize).await else {
             return Some(Err(ReadFault::Overloaded));
         };
-        self.advance(cut.length);
+        self.wanted.advance(cut.length);
         let (read, reading) = self.begin(read);
         // The block is copied, because it may be a slice of a larger buffer, which a slow client would keep alive.
         let result = self.finish_or_recover(&read, reading).await;
@@ -314,7 +314,7 @@ impl BodyReader {
             && self.may_read_ahead()
             && let Some(ahead) = self.read_ahead()
         {
-            self.advance(ahead.read.length);
+            self.wanted.advance(ahead.read.length);
             self.ahead.push_back(ahead);
         }
         Some(self.finish_or_recover(&read, reading).await)
@@ -340,8 +340,10 @@ impl BodyReader {
         }
     }
 
-    /// Reserves memory for whole ranges at the start, and later for a client that keeps up. Takes it from a slow client
-    /// while memory is short, and then returns it, because the connection may still hold bytes that it covers.
+    /// Reserves memory for whole ranges when the download begins, or later once its client keeps up.
+    ///
+    /// While memory is short, a slow client loses its reservation, which is then the result. The caller must keep that
+    /// until the connection has sent the bytes that it covers.
     async fn adapt_memory(&mut self) -> Option<PoolShare> {
         let pools = &self.client.inner.bodies;
         if self.memory.is_some() {
@@ -367,7 +369,7 @@ impl BodyReader {
     /// The memory for reading whole ranges, or `None` at the body's end.
     fn range_memory_bytes(&self) -> Option<usize> {
         let first = self.wanted.front()?;
-        let wanted_bytes: usize = self.wanted.iter().take(3).map(|wanted| wanted.range.len()).sum();
+        let wanted_bytes = self.wanted.next_bytes();
         let due = wanted_bytes.min(RANGE_BYTES as usize);
         let next = (wanted_bytes - due).min(RANGE_BYTES as usize);
         let rebuilt = first.small_cut(self.stripe_state(first)).memory_bytes as usize;
@@ -377,16 +379,12 @@ impl BodyReader {
     /// Drops what was read ahead, and puts its ranges back into `wanted`.
     fn discard_ahead(&mut self) {
         while let Some(ahead) = self.ahead.pop_back() {
-            let (read, end) = (&ahead.read, ahead.read.from + ahead.read.length);
-            let follows = |wanted: &&mut ChunkRange| wanted.id == read.id && wanted.range.start == end;
-            match self.wanted.front_mut().filter(follows) {
-                Some(wanted) => wanted.range.start = read.from,
-                None => self.wanted.push_front(ChunkRange {
-                    id: read.id,
-                    chunk_length: read.chunk_length.expect("`request` names the chunk's length"),
-                    range: read.from..end,
-                }),
-            }
+            let read = &ahead.read;
+            self.wanted.put_back(ChunkRange {
+                id: read.id,
+                chunk_length: read.chunk_length.expect("`request` names the chunk's length"),
+                range: read.from..read.from + read.length,
+            });
         }
     }
 
@@ -416,16 +414,8 @@ impl BodyReader {
         }
         let cut = if self.rebuild_memory.is_some() { best } else { small };
         let read = self.request(wanted, cut.length);
-        self.advance(cut.length);
+        self.wanted.advance(cut.length);
         Some(read)
-    }
-
-    /// Removes the `length` bytes that a read covers from the front of `wanted`.
-    fn advance(&mut self, length: u32) {
-        self.wanted.pop_front_if(|wanted| {
-            wanted.range.start += length;
-            wanted.range.is_empty()
-        });
     }
 
     fn may_read_ahead(&self) -> bool {
