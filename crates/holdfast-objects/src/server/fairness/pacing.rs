@@ -34,7 +34,8 @@ const BURST: Duration = Duration::from_millis(100);
 const WRITE_COST: Duration = Duration::from_millis(1);
 /// Each request paces the other tenants for this long, so 250 requests a second pace them all the time.
 const PACED_PER_REQUEST: Duration = Duration::from_millis(4);
-/// A tenant counts as active for this long after it began a request. Its requests pace others no further ahead.
+/// A tenant counts as active for this long after it began a request. However many requests it has sent, the pacing of
+/// other tenants ends within this time after the last one.
 const ACTIVE_FOR: Duration = Duration::from_secs(1);
 /// Concurrent writes of one batch: enough to share disk syncs, but too few to crowd out other requests.
 const WRITES_MAX: usize = 64;
@@ -57,7 +58,7 @@ pub struct Pacer {
 struct Activity {
     tenant: Tenant,
     last_request_at: Instant,
-    /// When that request was answered.
+    /// When the tenant last got an answer since then. With several connections, it is mostly that of an older request.
     answered_at: Option<Instant>,
     paces_until: Instant,
 }
@@ -66,14 +67,13 @@ struct Activity {
 pub(super) struct NotedRequest {
     recent: Arc<RecentTenants>,
     tenant: Tenant,
-    began: Instant,
 }
 
 impl Drop for NotedRequest {
     fn drop(&mut self) {
         let now = Instant::now();
         for activity in self.recent.lock().iter_mut().flatten() {
-            if (activity.tenant, activity.last_request_at) == (self.tenant, self.began) {
+            if activity.tenant == self.tenant {
                 activity.answered_at = Some(now);
             }
         }
@@ -105,14 +105,14 @@ impl Pacer {
 
     /// Notes a request that lasts until the result is dropped.
     pub(super) fn begin_request(&self, tenant: Tenant) -> NotedRequest {
+        self.note_request(tenant);
         NotedRequest {
-            began: self.note_request(tenant),
             recent: Arc::clone(&self.recent),
             tenant,
         }
     }
 
-    fn note_request(&self, tenant: Tenant) -> Instant {
+    fn note_request(&self, tenant: Tenant) {
         let now = Instant::now();
         let mut recent = self.recent.lock();
         if recent[0].is_some_and(|last| last.tenant != tenant) {
@@ -131,7 +131,6 @@ impl Pacer {
             answered_at: None,
             paces_until: (paces_from + PACED_PER_REQUEST + waited).min(now + ACTIVE_FOR),
         });
-        now
     }
 
     /// Runs a short costly request within its tenant's limits of concurrency and CPU time. Calls must not be nested.
@@ -393,6 +392,35 @@ mod tests {
                 sleep(Duration::from_millis(pause_ms)).await;
             }
             assert_eq!(pacer.is_paced(red), is_paced);
+        }
+    }
+
+    /// Only the answer to a tenant's newest request counted. So four connections that a cleanup had delayed to 100 ms
+    /// passed for a light visitor, and paced it for 16 % of the time.
+    #[tokio::test(start_paused = true)]
+    async fn four_connections_pace_others_all_the_time_only_if_they_wait_for_answers() {
+        let (red, blue) = (Tenant::named("red"), Tenant::named("blue"));
+        // The first client waits for its answers. The others send 25 requests a second, evenly or in bursts.
+        for (every_ms, answer_ms, offsets_ms, expected_ms) in [
+            (100_u32, 99_u32, [0_u32, 25, 50, 75], 800_u32),
+            (160, 1, [0, 40, 80, 120], 80),
+            (160, 1, [0, 2, 4, 6], 110),
+        ] {
+            let (pacer, mut paced_ms) = (Pacer::new(2), 0);
+            let mut requests: [Option<NotedRequest>; 4] = [None, None, None, None];
+            for now_ms in 0..1_600_u32 {
+                for (request, offset_ms) in requests.iter_mut().zip(offsets_ms) {
+                    let age_ms = (now_ms + offset_ms) % every_ms;
+                    if age_ms == 0 {
+                        *request = Some(pacer.begin_request(blue));
+                    } else if age_ms == answer_ms {
+                        *request = None;
+                    }
+                }
+                paced_ms += u32::from(now_ms >= 800 && pacer.is_paced(red));
+                tokio::time::advance(Duration::from_millis(1)).await;
+            }
+            assert_eq!(paced_ms, expected_ms);
         }
     }
 
