@@ -2,13 +2,15 @@
 //!
 //! A chunk fills for 40 s at 100 kB/s, so a thousand such clients would hold 4 GiB. Instead, each chunk gets a slot in
 //! a sparse file without a name, which all uploads share to save file descriptors. Nothing is synced, and a slot
-//! becomes a hole when it is released, so the bytes often never leave the page cache. A crash leaves nothing behind.
+//! becomes a hole when it is released, so the bytes often never leave the page cache. A crash leaves none of them
+//! behind, but it may leave an empty file whose name had yet to be removed.
 //!
 //! **Invariants:** a chunk is read back only if it matches the hash of what was written. The bytes of an encrypted
 //! object are encrypted before they get here. Spilled chunks take at most half of the space beyond the disk's reserve.
 //!
 //! **Weak:** a gateway has no data directory, so its uploads wait for memory. A file system without holes returns the
-//! space only when all slots of a file are released.
+//! space only when all slots of a file are released. Such a file takes no more slots once it has released one, so each
+//! upload may then need a file descriptor of its own.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -40,7 +42,7 @@ const FILE_BYTES_MAX: u64 = 64 << 30;
 /// What a node has spilled, for its metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct SpillStats {
-    /// The bytes that are spilled now.
+    /// The bytes that are spilled now, including those of released slots that still take space.
     pub bytes: u64,
     /// The bytes that uploads have buffered on disk since this process started.
     pub written_bytes: u64,
@@ -52,7 +54,7 @@ pub struct SpillStats {
 pub(in crate::cluster) struct SpillArea {
     directory: PathBuf,
     /// The newest file, and the offset of its next slot. A file is closed with its last slot.
-    newest: Mutex<(Weak<File>, u64)>,
+    newest: Mutex<(Weak<SpillFile>, u64)>,
     calls: Arc<Semaphore>,
     bytes: AtomicU64,
     written_bytes: AtomicU64,
@@ -93,8 +95,8 @@ impl SpillArea {
     fn new_slot(self: Arc<Self>) -> io::Result<Slot> {
         let mut newest = self.newest.lock();
         let (file, offset) = match newest.0.upgrade() {
-            Some(file) if newest.1 < FILE_BYTES_MAX => (file, newest.1),
-            _ => (Arc::new(self.create_file()?), 0),
+            Some(file) if newest.1 < FILE_BYTES_MAX && file.kept_bytes.load(Ordering::Relaxed) == 0 => (file, newest.1),
+            _ => (SpillFile::new(self.clone(), self.create_file()?), 0),
         };
         *newest = (Arc::downgrade(&file), offset + u64::from(CHUNK_BYTES));
         drop(newest);
@@ -134,11 +136,35 @@ async fn in_turn<T: Send + 'static>(
     task.await.map_err(io::Error::other)?
 }
 
+/// A file that holds slots.
+struct SpillFile {
+    area: Arc<SpillArea>,
+    handle: File,
+    /// The bytes of released slots that did not become holes. They stay in the area's `bytes` until the file is closed.
+    kept_bytes: AtomicU64,
+}
+
+impl SpillFile {
+    fn new(area: Arc<SpillArea>, handle: File) -> Arc<Self> {
+        Arc::new(Self {
+            area,
+            handle,
+            kept_bytes: AtomicU64::new(0),
+        })
+    }
+}
+
+impl Drop for SpillFile {
+    fn drop(&mut self) {
+        self.area.bytes.fetch_sub(*self.kept_bytes.get_mut(), Ordering::Relaxed);
+    }
+}
+
 /// The room for one chunk in a file.
 struct Slot {
     area: Arc<SpillArea>,
     /// The file, until the slot is dropped.
-    file: Option<Arc<File>>,
+    file: Option<Arc<SpillFile>>,
     offset: u64,
     /// This slot's part of the area's `bytes`.
     charged_bytes: AtomicU64,
@@ -146,7 +172,8 @@ struct Slot {
 
 impl Slot {
     fn file(&self) -> io::Result<&File> {
-        self.file.as_deref().ok_or_else(|| io::ErrorKind::NotFound.into())
+        let file = self.file.as_deref().ok_or(io::ErrorKind::NotFound)?;
+        Ok(&file.handle)
     }
 
     fn write(&self, mut at: u64, pieces: &[Bytes]) -> io::Result<()> {
@@ -174,13 +201,17 @@ impl Drop for Slot {
         let (Some(file), Ok(runtime)) = (self.file.take(), tokio::runtime::Handle::try_current()) else {
             return;
         };
-        let (area, offset, bytes) = (self.area.clone(), self.offset, *self.charged_bytes.get_mut());
+        let (offset, bytes) = (self.offset, *self.charged_bytes.get_mut());
         // Both the hole and the closing of the file may block.
         runtime.spawn(in_turn(self.area.calls.clone(), move || {
             let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-            let punched = rustix::fs::fallocate(&*file, flags, offset, CHUNK_BYTES.into());
+            let punched = rustix::fs::fallocate(&file.handle, flags, offset, CHUNK_BYTES.into());
+            if punched.is_ok() {
+                file.area.bytes.fetch_sub(bytes, Ordering::Relaxed);
+            } else {
+                file.kept_bytes.fetch_add(bytes, Ordering::Relaxed);
+            }
             drop(file);
-            area.bytes.fetch_sub(bytes, Ordering::Relaxed);
             Ok(punched?)
         }));
     }
@@ -250,5 +281,40 @@ impl SpilledChunk {
             Ok(buffer)
         };
         area.call(read).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Drops a slot, and waits for its blocking call: a paused clock does not advance while such a call runs.
+    async fn release(slot: Slot) {
+        drop(slot);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+
+    /// On a file system without holes, one file kept every chunk that was ever spilled, and nothing counted them.
+    #[tokio::test(start_paused = true)]
+    async fn a_file_without_holes_takes_no_more_slots_and_counts_until_it_is_closed() {
+        let area = Arc::new(SpillArea::new(std::env::temp_dir()));
+        let new_slot = || area.clone().new_slot().expect("the directory is writable");
+        // No hole can be punched into a file that is open only for reading.
+        let file = SpillFile::new(area.clone(), File::open("/dev/null").expect("it exists"));
+        *area.newest.lock() = (Arc::downgrade(&file), 0);
+        let (first, second) = (new_slot(), new_slot());
+        drop(file);
+        assert_eq!(second.offset, u64::from(CHUNK_BYTES));
+        for counter in [&first.charged_bytes, &area.bytes] {
+            counter.store(100, Ordering::Relaxed);
+        }
+
+        release(first).await;
+        assert_eq!(area.stats().bytes, 100);
+        let third = new_slot();
+        assert_eq!(third.offset, 0, "the slot lies in a new file");
+        release(second).await;
+        assert_eq!(area.stats().bytes, 0);
+        release(third).await;
     }
 }
