@@ -114,13 +114,15 @@ impl FairPool {
         self.0.lock().is_wanted_from(tenant)
     }
 
-    /// Like [`Self::is_wanted_from`], but also true for some seconds after the last such wait began. Short waits are
-    /// easily missed by a caller that looks only now and then.
+    /// Like [`Self::is_wanted_from`], but also true for some seconds after the last wait began, if that was a wait of
+    /// `tenant` or of a tenant that now holds less. A caller that looks only now and then easily misses short waits.
     #[must_use]
     pub fn was_wanted_from(&self, tenant: Tenant) -> bool {
         let state = self.0.lock();
         let last = state.last_wait.filter(|(_, since)| since.elapsed() < WAIT_MAX);
-        state.is_wanted_from(tenant) || last.is_some_and(|(other, _)| state.held_by(other) <= state.held_by(tenant))
+        // Equal holdings do not count, because a tenant whose uploads are all spilled holds nothing, even in a flood.
+        let has_claim = |other: Tenant| other == tenant || state.held_by(other) < state.held_by(tenant);
+        state.is_wanted_from(tenant) || last.is_some_and(|(other, _)| has_claim(other))
     }
 
     /// Whether a reservation of this tenant has waited for longer than [`Self::reserve`] would.
@@ -304,5 +306,19 @@ mod tests {
         drop(abandoned);
         let state = pool.0.lock();
         assert!(state.free == 16 && state.held.is_empty() && state.waiting.is_empty());
+    }
+
+    /// A tenant's past wait aborted the slow upload of another tenant, which was spilled and held no memory.
+    #[tokio::test(start_paused = true)]
+    async fn a_past_wait_counts_only_against_its_own_tenant_and_those_that_hold_more() {
+        let pool = FairPool::new(16, 3);
+        let all = pool.try_reserve(BLUE, 16);
+        assert!(pool.reserve_within(BLUE, 1, Duration::from_millis(10)).await.is_none());
+        drop(all);
+        assert!(pool.was_wanted_from(BLUE) && !pool.was_wanted_from(RED));
+        let _held = pool.try_reserve(RED, 1);
+        assert!(pool.was_wanted_from(RED));
+        tokio::time::advance(WAIT_MAX).await;
+        assert!(!pool.was_wanted_from(BLUE) && !pool.was_wanted_from(RED));
     }
 }

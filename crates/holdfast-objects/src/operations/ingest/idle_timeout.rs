@@ -9,6 +9,9 @@
 //!
 //! There is one timer for each body, not for each piece, because a timer costs more than a piece. When the timer
 //! fires, it checks the time of the last progress. A body that has already arrived needs no timer at all.
+//!
+//! **Weak**: TLS delivers only whole records, so a client that fills them to 16 KiB needs 3.2 KiB a second to show
+//! progress in each window. A longer window would let a silent client keep its memory for as much longer.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
