@@ -24,6 +24,12 @@ const ARCHIVE_FILES: [&str; 7] = [
 ];
 
 pub fn run(arguments: &[String]) -> Outcome {
+    if process::has_flag(arguments, "--profile") {
+        return Err(StepFailure::new(
+            "a release takes no --profile, because its program would lack the training",
+            "leave it out, or pack a build that you have with --binary FILE",
+        ));
+    }
     // The build takes long, so a missing tool must show before it.
     let tools = ReleaseTools::find()?;
     let binary = program::chosen(arguments)?;
@@ -153,5 +159,12 @@ mod tests {
         let chart = include_str!("../../deploy/helm/holdfast/Chart.yaml");
         let lines = format!("\nversion: {VERSION}\nappVersion: \"{VERSION}\"\n");
         assert!(chart.contains(&lines), "Chart.yaml must have{lines}");
+    }
+
+    /// `--profile` once packed an untrained program as a release, and said nothing.
+    #[test]
+    fn a_release_refuses_a_profile() {
+        let failure = run(&["--profile", "unknown"].map(String::from)).expect_err("the option is refused");
+        assert!(failure.to_string().contains("takes no --profile"), "{failure}");
     }
 }
