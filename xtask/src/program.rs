@@ -176,7 +176,8 @@ fn train(instrumented: &Path, generator: &Path, counts: &Path) -> Outcome {
     )
 }
 
-/// A profile that fits still lacks the functions that the linker has dropped as unused. One that does not fit lacks nearly all.
+/// Fails unless the build has used the profile. Some unmatched functions are normal, because the linker has dropped
+/// unused ones from the instrumented program. With a profile of other code, nearly all functions are unmatched.
 fn require_match(built: &Path, unmatched_count: usize, function_count: usize) -> Outcome {
     let figures =
         format!("the profile has {function_count} functions, and the compiler missed {unmatched_count} in it");

@@ -7,8 +7,9 @@
 //!
 //! So a body reserves memory from its tenant's share before its first byte is read. If none is free,
 //! it waits for its turn for some seconds, and is then refused as overloaded; nothing was read of it.
-//! A body in transit is never refused memory. It continues with what it has, only without reading ahead.
-//! The exception is an upload that spills its chunks to disk: it reserves memory only to send a complete one.
+//! A body that holds a reservation is never refused memory. It continues with what it has, only without reading ahead.
+//! Two kinds of body hold none, and so can be refused in transit: an upload that spills its chunks to disk, which
+//! reserves memory only to send a complete one, and a download that reads single blocks.
 //!
 //! A download can do without a reservation. It then reads one block at a time, and holds memory only during each read.
 //! The block waits for the client in the connection's buffer, so the number of requests bounds such downloads.

@@ -17,7 +17,8 @@ use tracing::debug;
 use super::socket::{GOODBYE, REPLY_BYTES, ReadReply, ReadRequest, RecordSocket, socket_name};
 use crate::peer::unix_socket::{BufferFiles, connect};
 
-/// The most unanswered reads at one neighbour. So few requests or replies always fit into the socket.
+/// The most unanswered reads at one neighbour. The socket's buffer has room for this many requests or replies, so a
+/// send never has to wait.
 pub(super) const PENDING_MAX: usize = 64;
 /// A neighbour gets no further reads while one has been unanswered for this long, because its disk may hang.
 pub(super) const OVERDUE: Duration = Duration::from_millis(200);

@@ -79,7 +79,8 @@ async fn answer_until_goodbye(
             return Err(io::Error::other("new bodies lie in another file of shared buffers"));
         }
         for (index, record) in records.chunks(REQUEST_BYTES).enumerate() {
-            // Neither a cached read nor a full socket ever waits, so a backlog would keep other tasks from this thread.
+            // Yields between requests: a cached read never awaits, and neither does `receive` while requests are
+            // queued.
             if index > 0 {
                 tokio::task::yield_now().await;
             }

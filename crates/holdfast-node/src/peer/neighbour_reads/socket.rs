@@ -90,7 +90,8 @@ impl ReadReply {
     }
 }
 
-/// A Unix socket for short records. Any thread may send one, because Linux writes so few bytes whole or not at all.
+/// A Unix socket for short records. Several threads may send without a lock, because Linux never splits a write that
+/// is as short as a record.
 pub(super) struct RecordSocket(AsyncFd<UnixStream>);
 
 impl RecordSocket {
