@@ -475,7 +475,7 @@ impl ChunkAppender {
         };
         if group.written.is_empty() {
             let failed = |error| AppendError::Failed(StoreFailure::of_io("appending to a segment", &error));
-            open.check_intact().map_err(failed)?;
+            open.check_intact(&self.files).map_err(failed)?;
         }
         let location = ChunkLocation {
             segment: open.identity.number,

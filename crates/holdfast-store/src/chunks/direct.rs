@@ -24,7 +24,7 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::{ReadWriteFlags, preadv2};
 use tracing::debug;
 
-use super::ALIGNMENT;
+use super::{ALIGNMENT, SegmentFiles, SegmentNumber};
 use crate::buffers::{ALIGNMENT_BYTES, BodyBuffer};
 
 /// Smallest record that uses direct I/O. Shorter records are cheaper through the page cache.
@@ -54,7 +54,13 @@ impl DirectFile {
 /// Reads, past the page cache, the pages that cover `bytes` at `offset` of a segment, which is also open as `cached`.
 /// The buffer begins with the first page. On `None` the caller must read through the page cache, which also reports the
 /// error of a broken disk.
-pub(super) fn read_pages(path: &Path, cached: &File, offset: u64, bytes: usize) -> Option<BodyBuffer> {
+pub(super) fn read_pages(
+    files: &SegmentFiles,
+    number: SegmentNumber,
+    cached: &File,
+    offset: u64,
+    bytes: usize,
+) -> Option<BodyBuffer> {
     // Detects file systems in memory or in user space, where direct reads save nothing: they refuse `RWF_NOWAIT`. The
     // offset is beyond every segment, so nothing is read.
     preadv2(
@@ -66,7 +72,11 @@ pub(super) fn read_pages(path: &Path, cached: &File, offset: u64, bytes: usize) 
     .ok()?;
     // Opens the file anew for each direct read. That costs a hundredth of the read, while keeping two descriptors for
     // each segment would make them scarce.
-    let file = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty()).ok()?;
+    let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    let Ok(file) = rustix::fs::open(files.path(number), flags, Mode::empty()) else {
+        files.close_if_nameless(number);
+        return None;
+    };
     let skipped = offset % ALIGNMENT;
     let needed = skipped as usize + bytes;
     let page_bytes = needed.next_multiple_of(ALIGNMENT_BYTES);
@@ -165,6 +175,23 @@ impl AlignedBuffer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::watchdog::Watchdog;
+
+    /// A direct read found its segment removed, and fell back to the open descriptor, which hid the loss.
+    #[test]
+    fn a_direct_read_closes_a_removed_segment() {
+        let directory = std::env::temp_dir().join(format!("holdfast-direct-removed-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).expect("a directory");
+        let files = SegmentFiles::new(directory.clone(), Watchdog::default());
+        let number = SegmentNumber(1);
+        std::fs::write(files.path(number), [7; 4096]).expect("written");
+        let cached = files.get(number).expect("opens");
+        let has_direct_reads = read_pages(&files, number, &cached, 0, 100).is_some();
+        assert!(files.get_open(number).is_some());
+        std::fs::remove_dir_all(&directory).expect("removed");
+        assert!(read_pages(&files, number, &cached, 0, 100).is_none());
+        assert!(!has_direct_reads || files.get_open(number).is_none());
+    }
 
     /// Lengths around the borders of pieces and pages are written and read back, with zeros up to
     /// the next page.

@@ -1,8 +1,9 @@
 //! The segment files: their names, and a bounded cache of open descriptors.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -101,6 +102,27 @@ impl SegmentFiles {
         let file = Arc::new(File::open(self.path(number))?);
         self.keep(number, &file);
         Ok(file)
+    }
+
+    /// Whether the segment's path leads to no file, or to another than the one that `opened` describes. Any other error
+    /// proves no loss.
+    pub(super) fn has_lost_name(&self, number: SegmentNumber, opened: &Metadata) -> bool {
+        match fs::metadata(self.path(number)) {
+            Ok(named) => (named.dev(), named.ino()) != (opened.dev(), opened.ino()),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
+    }
+
+    /// Closes a segment whose file was removed, moved or replaced, so that reads find what the next start would find.
+    /// Its descriptor would otherwise vouch for pieces that end with this process (rule R2).
+    pub(super) fn close_if_nameless(&self, number: SegmentNumber) {
+        let Some(file) = self.open.lock().files.get(&number).map(|(file, _)| Arc::clone(file)) else {
+            return;
+        };
+        if file.metadata().is_ok_and(|opened| self.has_lost_name(number, &opened)) {
+            // The file outlives the lock, because closing may wait for the file system.
+            self.open.lock().files.remove(&number);
+        }
     }
 
     /// Keeps a segment open. If there are too many, the least recently used one is closed.

@@ -25,12 +25,13 @@ pub(super) struct OpenSegment {
 }
 
 impl OpenSegment {
-    /// Fails if the segment's file was deleted or truncated. New records would vanish with this process, or hide the
-    /// loss from the next start, which detects it by the file's length (rule R2).
-    pub(super) fn check_intact(&self) -> io::Result<()> {
+    /// Fails if the segment's file was deleted, moved or truncated. New records would vanish with this process, or hide
+    /// the loss from the next start, which detects it by the file's length (rule R2).
+    pub(super) fn check_intact(&self, files: &SegmentFiles) -> io::Result<()> {
         let found = self.file.metadata()?;
+        let is_nameless = found.nlink() == 0 || files.has_lost_name(self.identity.number, &found);
         // Rounds the file's length up, because the last record may lack its padding.
-        if found.nlink() == 0 || found.len().next_multiple_of(ALIGNMENT) < self.end {
+        if is_nameless || found.len().next_multiple_of(ALIGNMENT) < self.end {
             return Err(io::Error::other("its file was removed, replaced or shortened"));
         }
         Ok(())

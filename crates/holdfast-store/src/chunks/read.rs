@@ -139,11 +139,8 @@ impl ChunkReader {
         }
         let blocks = Blocks::around(location, from, length);
         let _call = self.files.watchdog.begin("reading a chunk");
-        let (path, file) = (
-            self.files.path(location.segment),
-            self.files.get(location.segment).ok()?,
-        );
-        let pages = direct::read_pages(&path, &file, blocks.place, blocks.bytes)?.into_bytes();
+        let file = self.files.get(location.segment).ok()?;
+        let pages = direct::read_pages(&self.files, location.segment, &file, blocks.place, blocks.bytes)?.into_bytes();
         blocks.verify(&pages.slice((blocks.place % ALIGNMENT) as usize..))
     }
 
@@ -178,12 +175,10 @@ impl ChunkReader {
         let front_bytes = (blocks.place - location.offset) as usize;
         let bytes = front_bytes + blocks.bytes;
         let _call = self.files.watchdog.begin("reading a chunk");
-        let (path, file) = (
-            self.files.path(location.segment),
-            self.files.get(location.segment).ok()?,
-        );
+        let file = self.files.get(location.segment).ok()?;
         let is_direct = !self.admission.is_admitted(location, range.from);
-        let direct = is_direct.then(|| direct::read_pages(&path, &file, location.offset, bytes));
+        let direct =
+            is_direct.then(|| direct::read_pages(&self.files, location.segment, &file, location.offset, bytes));
         let read = direct
             .flatten()
             .or_else(|| read_buffered(&file, location.offset, bytes).ok());

@@ -370,6 +370,20 @@ fn a_segment_that_is_emptied_while_the_store_runs_does_not_grow_again() {
     assert!(has_meta(&mut member, REFILLING_KEY));
 }
 
+/// A segment that was moved away still had a link, so the store acknowledged writes that no start would find.
+#[test]
+fn an_open_segment_that_is_moved_away_takes_no_more_writes() {
+    let mut subject = OnDisk::new("moved-segment");
+    let [(header, body), next] = [0, 1].map(|number| chunk(number, CHUNK_BYTES));
+    assert_eq!(subject.write_chunk(&header, &body), Ok(()));
+    fs::rename(segment(&subject, 1), subject.directory.with_file_name("aside")).expect("moved");
+    subject.storage().write_chunk(next_token(), next.0, next.1);
+    until("the store stops", || subject.recorder.failure().is_some());
+    subject.close();
+    let mut member = try_open(&subject.directory, true).expect("opens");
+    assert!(has_meta(&mut member, REFILLING_KEY));
+}
+
 /// fjall would remove the tables of the later version as left over from a crash.
 #[test]
 fn an_outdated_pointer_to_the_version_loses_no_table() {

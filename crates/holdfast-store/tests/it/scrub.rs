@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 
-use holdfast_core::types::storage::{ScrubFindings, ScrubPosition, ScrubRequest, Storage};
+use holdfast_core::types::storage::{ReadError, ScrubFindings, ScrubPosition, ScrubRequest, Storage};
 use holdfast_store::Options;
 use holdfast_store::memory::StoreEvent;
 use rustix::fs::{FallocateFlags, fallocate};
@@ -138,6 +138,36 @@ fn a_missing_record_makes_its_segment_suspect_even_across_a_restart() {
         assert_eq!(outcome(&steps).1, [4, 5, 6, 7]);
         assert_eq!(outcome(&steps[..3]).0 + 3, left);
         assert!(outcome(&steps[3..]).0 < left, "the first segment is not read again");
+    }
+}
+
+/// Segments were removed under a running store. The scrub named their pieces, but the reads that decide went through
+/// descriptors that were still open. So a repair found no damage, and the pieces vanished with the next restart.
+#[test]
+fn suspects_are_not_read_from_a_file_that_has_lost_its_name() {
+    let losses: [fn(&OnDisk); 3] = [
+        |store| fs::remove_file(segment(store, 2)).expect("removed"),
+        |store| fs::rename(segment(store, 2), store.directory.with_file_name("aside")).expect("moved"),
+        |store| {
+            let copy = store.directory.with_file_name("copy");
+            fs::copy(segment(store, 2), &copy).expect("copied");
+            flip(&copy, 2 * PAGE + RECORD);
+            fs::rename(&copy, segment(store, 2)).expect("replaced");
+        },
+    ];
+    let (header, piece) = (chunk(5, 0).0, fragment(2, 1, 2));
+    for lose in losses {
+        let mut store = three_segments();
+        lose(&store);
+        assert!(outcome(&scrub(&mut store, |_, _| {})).1.contains(&5));
+        let read = store.read_piece(&header, piece, 0, u32::MAX, true);
+        assert_eq!(read.err(), Some(ReadError::Corrupt));
+        write(&mut store, 5, BLOCK);
+        store.reopen();
+        assert!(matches!(
+            store.read_piece(&header, piece, 0, u32::MAX, true),
+            Ok(Some(_))
+        ));
     }
 }
 

@@ -109,7 +109,11 @@ impl Scrubber {
 
     fn read_segment(&self, scan: &mut SegmentScan, position: &mut ScrubPosition, found: &mut ScrubFindings) -> bool {
         let segment = scan.number.0;
-        match scan.read_next(&self.files, &self.rows, found) {
+        let read = scan.read_next(&self.files, &self.rows, found);
+        // The reads that decide about the suspects must see the same file as the scan, which opens it by its path.
+        let close = || self.files.close_if_nameless(scan.number);
+        self.files.watchdog.watch("reading a segment", close);
+        match read {
             Ok(false) => return false,
             Ok(true) => {}
             Err(error) => {
