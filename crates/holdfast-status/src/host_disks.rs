@@ -37,6 +37,8 @@ pub struct IdleDisk {
     pub cause: IdleCause,
     /// Whether the directory could still be read at the last attempt, so that it serves reads (rule R6).
     pub is_readable: bool,
+    /// Whether the kernel or another program has killed the worker, so that nothing points to the disk.
+    pub was_killed: bool,
     /// The error that put the data directory out of service, without advice. May be empty.
     pub error: String,
     /// What to do about a refused directory. For the other causes, the status has its own advice.

@@ -187,7 +187,7 @@ impl ClusterHealth<'_> {
             ),
             advice: match disk.cause {
                 IdleCause::Failed | IdleCause::Hung | IdleCause::Retired | IdleCause::NotMounted
-                    if group[0].role != DiskRole::Removed =>
+                    if group[0].role != DiskRole::Removed && !disk.was_killed =>
                 {
                     format!("first check what they share, such as a controller or a cable. Then, for each: {step}")
                 }
@@ -240,6 +240,11 @@ impl ClusterHealth<'_> {
         match idle.disk.cause {
             IdleCause::Removed => retire,
             _ if idle.role == DiskRole::Removed => format!("its member was removed, so it is not taken back: {retire}"),
+            IdleCause::Failed if idle.disk.was_killed => format!(
+                "wait: the worker restarts by itself, unless this is its third failure in an hour. Check the kernel's \
+                 log on {} for a lack of memory",
+                idle.host
+            ),
             IdleCause::Failed | IdleCause::Retired if idle.role == DiskRole::Serving => {
                 format!("{check}. {copy}, and restart the server. If that fails, try fsck. Otherwise {swap}")
             }

@@ -345,7 +345,8 @@ impl Outage<'_> {
     fn revival(&self) -> String {
         let idle = Vec::from_iter(self.dead.iter().filter_map(|dead| self.idle_disk(dead)));
         let is_mendable = |idle: &&&IdleDiskHealth| matches!(idle.disk.cause, IdleCause::Full | IdleCause::Refused);
-        if let Some(idle) = idle.iter().find(is_mendable) {
+        let are_all_killed = idle.len() == self.dead.len() && idle.iter().all(|idle| idle.disk.was_killed);
+        if let Some(idle) = idle.iter().find(|idle| are_all_killed || is_mendable(idle)) {
             return sentence(&self.health.remedy(idle, &idle.disk.path, false));
         }
         // The advice to copy comes before fsck, which may drop the files that it cannot repair (rule R6).

@@ -243,6 +243,7 @@ mod tests {
             drive: Some(Drive::new(name(), Some(name()), Some(name()))),
             cause: IdleCause::NotMounted,
             is_readable: false,
+            was_killed: false,
             error: "\\\t".repeat(4_000),
             advice: "\"".repeat(4_000),
             since_ms: u64::MAX,

@@ -260,6 +260,7 @@ impl ManagedDisk {
             drive: present.or_else(|| roster.drive(member?)),
             cause: fault.cause,
             is_readable: is_present && fault.cause != IdleCause::Hung,
+            was_killed: fault.was_killed,
             error: fault.failure.what.clone(),
             advice: fault.failure.advice.clone(),
             since_ms: self.idle_since_ms,

@@ -1,9 +1,13 @@
 //! Why a directory has no worker, in the words that the log and the status show.
 
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use holdfast_status::host_disks::IdleCause;
 use holdfast_terminal::failure::{Exit, Failure};
+use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
 use crate::launcher::directories::DiskRefusal;
@@ -13,6 +17,9 @@ pub struct DiskFault {
     pub cause: IdleCause,
     /// The error and the advice. Its exit code becomes the launcher's if this fault ends the launcher.
     pub failure: Failure,
+    /// Whether the kernel or another program has killed the worker, which says nothing about the disk.
+    #[serde(default)]
+    pub was_killed: bool,
 }
 
 impl DiskFault {
@@ -25,7 +32,32 @@ impl DiskFault {
     const ERASE_DISK: &str = "erase the disk, which holds the cluster's keys, or mount an empty one there";
 
     pub const fn new(cause: IdleCause, failure: Failure) -> Self {
-        Self { cause, failure }
+        Self {
+            cause,
+            failure,
+            was_killed: false,
+        }
+    }
+
+    /// The fault of a worker that has ended without a report, and not by the launcher's hand.
+    pub fn exited(status: io::Result<ExitStatus>) -> Self {
+        let was_killed = status.as_ref().ok().and_then(ExitStatusExt::signal) == Some(Signal::KILL.as_raw());
+        let failure = if was_killed {
+            Failure::new(
+                "its worker was killed from outside (signal 9), as happens when memory runs out",
+                "check the kernel's log for a lack of memory",
+            )
+        } else {
+            let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());
+            Failure::new(
+                format!("its worker ended with {status}"),
+                "check the log, and the kernel's",
+            )
+        };
+        Self {
+            was_killed,
+            ..Self::new(IdleCause::Failed, failure)
+        }
     }
 
     pub fn refused(refusal: &DiskRefusal) -> Self {
@@ -73,5 +105,19 @@ impl DiskFault {
             what: format!("{path}: {}", self.failure.what),
             ..self.failure.clone()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A worker that the kernel had killed for lack of memory passed for a broken disk.
+    #[test]
+    fn a_kill_from_outside_is_told_from_a_crash() {
+        let [killed, aborted] =
+            [Signal::KILL, Signal::ABORT].map(|signal| DiskFault::exited(Ok(ExitStatus::from_raw(signal.as_raw()))));
+        assert!(killed.was_killed && killed.failure.what.contains("memory"));
+        assert!(!aborted.was_killed && aborted.failure.what.contains("signal: 6"));
     }
 }

@@ -7,7 +7,7 @@ use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -30,8 +30,8 @@ pub struct ProcessEvent {
 
 pub enum ProcessEventKind {
     Reported(Box<Report>),
-    /// The process has exited and was reaped. The text is its exit status.
-    Exited(String),
+    /// The process has exited and was reaped.
+    Exited(io::Result<ExitStatus>),
 }
 
 /// The launcher's handle of a worker process. Dropping the handle kills the process.
@@ -117,7 +117,5 @@ async fn watch(
     }
     let _ = child.start_kill();
     let status = child.wait().await;
-    emit(ProcessEventKind::Exited(
-        status.map_or_else(|error| error.to_string(), |status| status.to_string()),
-    ));
+    emit(ProcessEventKind::Exited(status));
 }

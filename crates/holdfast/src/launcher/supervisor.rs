@@ -209,12 +209,9 @@ impl<'a> Supervisor<'a> {
             }
             ProcessEventKind::Reported(_) => {}
             ProcessEventKind::Exited(status) => {
+                // A worker that the launcher itself has killed is no longer the current one.
                 if is_current {
-                    let failure = Failure::new(
-                        format!("its worker ended with {status}"),
-                        "check the log, and the kernel's",
-                    );
-                    self.end(index, Some(DiskFault::new(IdleCause::Failed, failure)));
+                    self.end(index, Some(DiskFault::exited(status)));
                 }
                 self.disks[index].reaped(pid);
             }

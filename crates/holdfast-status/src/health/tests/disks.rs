@@ -37,6 +37,7 @@ impl Story {
                 drive: None,
                 cause,
                 is_readable: false,
+                was_killed: false,
                 error: "Input/output error".to_owned(),
                 advice: "run chown".to_owned(),
                 since_ms: NOW_MS - 120_000,
@@ -152,6 +153,19 @@ fn a_fault_of_a_disk_is_never_maintenance() {
         assert!(story.diagnosis().problem.contains("Input/output error"));
         assert!(!story.judge().idle_disks[0].is_planned);
     }
+}
+
+/// After `kill -9` of a worker, the status advised to copy its disk, although the worker was back within seconds.
+#[test]
+fn a_killed_worker_points_to_memory_and_not_to_its_disk() {
+    let mut story = Story::of_disks(12).failed(3);
+    story.idle[0].disk.was_killed = true;
+    story.advises(FindingKind::DiskFailed, "lack of memory");
+    let action = story.diagnosis().action;
+    assert!(
+        action.contains("restarts by itself") && !action.contains("cp -a"),
+        "{action}"
+    );
 }
 
 #[test]
