@@ -38,6 +38,10 @@ const DRAIN: Duration = Duration::from_secs(5);
 /// Our idle timeout is this multiple of the handler's, so that the handler reports a stall first.
 const IDLE_TIMEOUT_FACTOR: u32 = 2;
 
+/// A silent client gets a grace period of the idle timeout divided by this number. After a pause of this process, the
+/// timer fires before the bytes that wait in the socket are read.
+const GRACE_DIVISOR: u32 = 60;
+
 /// Why a body did not arrive.
 ///
 /// It has no `source` on purpose. If any crate enables tonic's feature `server`, tonic searches the
@@ -62,6 +66,8 @@ pub(crate) struct RequestBody {
     idle_timeout: Duration,
     /// When the client's current pause in sending the body began.
     silent_since: Option<Instant>,
+    /// Whether the client's current pause has been given its grace period.
+    has_had_grace: bool,
     /// Deadline for the whole body.
     due: Option<Instant>,
     timer: Option<Pin<Box<Sleep>>>,
@@ -78,6 +84,7 @@ impl RequestBody {
             note,
             idle_timeout: idle_timeout * IDLE_TIMEOUT_FACTOR,
             silent_since: None,
+            has_had_grace: false,
             due: None,
             timer: None,
             held_back,
@@ -101,11 +108,15 @@ impl RequestBody {
     /// for each piece would cost more than reading the piece.
     fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let deadline = *self.silent_since.get_or_insert_with(Instant::now) + self.idle_timeout;
-        let deadline = self.due.map_or(deadline, |due| due.min(deadline));
+        let mut deadline = self.due.map_or(deadline, |due| due.min(deadline));
         let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
         while timer.as_mut().poll(cx).is_ready() {
             if timer.deadline() >= deadline {
-                return Poll::Ready(());
+                // A deadline for the whole body gets no grace, because each new byte would renew that.
+                if self.due.is_some() || std::mem::replace(&mut self.has_had_grace, true) {
+                    return Poll::Ready(());
+                }
+                deadline = Instant::now() + self.idle_timeout / GRACE_DIVISOR;
             }
             timer.as_mut().reset(deadline);
         }
@@ -130,7 +141,7 @@ impl Body for RequestBody {
             this.note.close_after_response();
             return Poll::Ready(Some(Err(BodyError::Stalled)));
         };
-        this.silent_since = None;
+        (this.silent_since, this.has_had_grace) = (None, false);
         if frame.is_none() && this.has_flagged_end && !this.is_end_stream() {
             this.inner = None;
             return Poll::Ready(Some(Err(BodyError::Cut)));
@@ -179,5 +190,32 @@ impl Drop for RequestBody {
             // If the client sends more than we drain, or sends it too slowly, the connection is closed.
             let _ = tokio::time::timeout(DRAIN, drain).await;
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use super::*;
+
+    /// After a long pause of the server, the timer ended a body whose next bytes already waited in the socket.
+    #[tokio::test(start_paused = true)]
+    async fn a_body_has_a_grace_period_after_a_pause_of_the_server() {
+        let mut body = RequestBody {
+            inner: None,
+            note: RequestInfo::default(),
+            idle_timeout: Duration::from_secs(60),
+            silent_since: Some(Instant::now()),
+            has_had_grace: false,
+            due: None,
+            timer: None,
+            held_back: false,
+            has_flagged_end: false,
+        };
+        tokio::time::advance(Duration::from_secs(100)).await;
+        let resumed = Instant::now();
+        poll_fn(|cx| body.poll_stalled(cx)).await;
+        assert_eq!(resumed.elapsed().as_secs(), 1);
     }
 }

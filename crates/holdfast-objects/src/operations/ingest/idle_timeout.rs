@@ -27,6 +27,8 @@ const PACE_OVER: Duration = Duration::from_secs(5);
 const PACE_BYTES_MIN: u64 = 5 * 64 * 1024;
 /// The same for a body that can spill to disk: 1 KiB a second.
 const SPILLING_PACE_BYTES_MIN: u64 = 5 * 1024;
+/// A timer that fires later than this shows that the process or its machine was paused.
+const TIMER_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Why the server stops receiving a request's body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,21 +85,27 @@ impl<F: Fn() -> bool> IdleTimeout<F> {
         S: Stream + Unpin,
     {
         self.progress = None;
+        let mut grace_end: Option<Instant> = None;
         poll_fn(|cx| {
             if let Poll::Ready(item) = Pin::new(&mut *source).poll_next(cx) {
                 return Poll::Ready(Ok(item));
             }
             let waiting_since = *self.progress.get_or_insert_with(Instant::now);
-            let deadline = waiting_since + self.limit;
+            let mut deadline = (waiting_since + self.limit).max(grace_end.unwrap_or(waiting_since));
             let pace_due = self.pace_due_after(waiting_since);
             let due = deadline.min(pace_due);
             let mut timer = self.timer.take().unwrap_or_else(|| Box::pin(sleep_until(due)));
             while timer.as_mut().poll(cx).is_ready() {
                 let now = timer.deadline();
-                if now >= deadline {
+                // After a pause of this process, timers fire before the sockets are read. The client then gets a new
+                // window, but only one, so that an overloaded server still drops silent clients.
+                if grace_end.is_none() && now.max(waiting_since).elapsed() > TIMER_DELAY_MAX {
+                    let end = Instant::now() + PACE_OVER;
+                    (grace_end, deadline) = (Some(end), deadline.max(end));
+                    (self.pace_due, self.pace_bytes) = (Some(end), 0);
+                } else if now >= deadline {
                     return Poll::Ready(Err(SlowClient::Stalled));
-                }
-                if self.is_too_slow(now) {
+                } else if self.is_too_slow(now) {
                     return Poll::Ready(Err(SlowClient::TooSlow));
                 }
                 let pace_due = self.pace_due.unwrap_or(deadline);
@@ -140,7 +148,7 @@ mod tests {
     use std::time::Duration;
 
     use futures_core::Stream;
-    use tokio::time::{Instant, Sleep, sleep};
+    use tokio::time::{Instant, Sleep, advance, sleep};
 
     use super::{IdleTimeout, SlowClient};
 
@@ -184,6 +192,25 @@ mod tests {
         assert_eq!(idle_timeout.next(&mut source).await, Err(SlowClient::Stalled));
         let waited = start.elapsed().as_millis();
         assert!((340..350).contains(&waited), "gave up after {waited} ms");
+    }
+
+    /// A worker was stopped for 35 s. Its timers then fired before it read the bytes that waited in its sockets, and it
+    /// told clients that they had stopped sending.
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_of_the_server_is_not_blamed_on_the_client() {
+        for (wait_ms, is_memory_wanted, expected) in [
+            (35_100, false, Ok(Some(35_100))),
+            (35_100, true, Ok(Some(35_100))),
+            (41_000, false, Err(SlowClient::Stalled)),
+        ] {
+            let mut source = Slow {
+                waits_ms: vec![wait_ms],
+                timer: None,
+            };
+            let mut idle_timeout = IdleTimeout::new(Duration::from_secs(30), || is_memory_wanted);
+            let (item, ()) = tokio::join!(idle_timeout.next(&mut source), advance(Duration::from_secs(35)));
+            assert_eq!(item, expected);
+        }
     }
 
     /// A byte every two seconds keeps a body alive until another body needs the memory.
