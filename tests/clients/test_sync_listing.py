@@ -35,6 +35,7 @@ def forge(file, original):
 
 def planned_copies(site, *arguments, **environment):
     lines = site.holdfast("sync", "--dry-run", *arguments, **environment).stdout.splitlines()
+    assert not lines[-1].startswith("would copy 1 files")
     return {line.split()[2] for line in lines[:-1]}
 
 

@@ -85,6 +85,8 @@ pub enum ErrorReason {
     BucketProtected,
     /// `AccessDenied`: the bucket's public access block refuses a public policy.
     PublicPolicyBlocked,
+    /// `InternalError`: no node has an intact copy of the object's data.
+    DataLost,
     /// `denied` of REST: the signature cannot be verified. A wrong admin token has the same code.
     Unverified,
     /// `denied` of REST: the credentials are valid, but not those of an operator.
@@ -98,7 +100,7 @@ pub enum ErrorReason {
 }
 
 impl ErrorReason {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Locked,
         Self::InvalidVersion,
         Self::Unchanged,
@@ -106,6 +108,7 @@ impl ErrorReason {
         Self::ActionDenied,
         Self::BucketProtected,
         Self::PublicPolicyBlocked,
+        Self::DataLost,
         Self::Unverified,
         Self::NotOperator,
         Self::GatewayWithoutToken,
@@ -124,6 +127,7 @@ impl ErrorReason {
             Self::ActionDenied => "action-denied",
             Self::BucketProtected => "bucket-protected",
             Self::PublicPolicyBlocked => "public-policy-blocked",
+            Self::DataLost => "data-lost",
             Self::Unverified => "unverified",
             Self::NotOperator => "not-operator",
             Self::GatewayWithoutToken => "gateway-without-token",

@@ -294,6 +294,10 @@ fn failure_for(code: &str, message: &str, reason: Option<ErrorReason>, call: &S3
             "see `holdfast cluster status` for the cause, and try again",
         )
         .kind(ErrorKind::Unavailable),
+        "InternalError" if reason == Some(ErrorReason::DataLost) => Error::new(
+            format!("the data of {at} are lost: no node has an intact copy"),
+            "save it from an old disk with `holdfast salvage DIR`, or restore it from a backup; `holdfast repair` lists all lost objects",
+        ),
         "NotImplemented" => Error::new(
             format!("Holdfast does not support this{}", reason_suffix(message)),
             "see docs/reference/s3.md for what is supported",
@@ -430,6 +434,14 @@ mod tests {
         assert_eq!(head.message, "hf://photos does not exist");
         let odd = failure_for("OddThing", "It broke.", None, &call);
         assert_eq!(odd.message, "hf://photos/kelp.jpg: OddThing: It broke");
+    }
+
+    /// `cat` of a lost object sent its user to the documentation of S3.
+    #[test]
+    fn a_lost_object_has_advice_of_its_own() {
+        let call = S3Request::object(Method::Get, "b", "k");
+        let lost = failure_for("InternalError", "Any words.", ErrorReason::parse("data-lost"), &call);
+        assert!(lost.advice.contains("holdfast salvage"), "{lost:?}");
     }
 
     #[test]

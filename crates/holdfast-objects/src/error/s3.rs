@@ -10,7 +10,7 @@ use holdfast_s3::error::ErrorCode::{
     InvalidArgument, InvalidBucketState, InvalidPart, InvalidPartOrder, InvalidRequest, MalformedXML, NoSuchBucket,
     NoSuchKey, OperationAborted, RequestTimeout, ServiceUnavailable, SlowDown,
 };
-use holdfast_s3::error::S3Error;
+use holdfast_s3::error::{ErrorReason, S3Error};
 
 use super::OperationError;
 
@@ -146,10 +146,12 @@ fn read_failed(fault: &ReadFault) -> S3Error {
             "Too few replicas answered in time: {answered} of {needed} needed. Please try again."
         )),
         ReadFault::Damaged => InternalError.because("All replicas of this object that can be reached are damaged."),
-        ReadFault::Lost => InternalError.because(
-            "The data of this object are lost: no node has an intact copy. Save it from an old disk with \
-             `holdfast salvage DIR`, or restore it from a backup. `holdfast repair` lists all lost objects.",
-        ),
+        ReadFault::Lost => InternalError
+            .because(
+                "The data of this object are lost: no node has an intact copy. Save it from an old disk with \
+                 `holdfast salvage DIR`, or restore it from a backup. `holdfast repair` lists all lost objects.",
+            )
+            .with_reason(ErrorReason::DataLost),
         ReadFault::NoSuchUpload => S3Error::no_such_upload(),
         ReadFault::Overloaded => SlowDown.because("Please reduce your request rate."),
     }

@@ -38,6 +38,7 @@ use crate::commands::objects::sync::equal_pairs::EqualPairs;
 use crate::commands::objects::sync::listing::{DirectoryListing, FileInfo, FileMap, is_within};
 use crate::commands::objects::sync::path_filter::PathFilter;
 use crate::commands::objects::transfers::{self, DirectArgs, SkippedObjects, stats_json};
+use crate::commands::versions::selection::counted;
 
 /// Copy new and changed files between a folder and a bucket, or between two buckets
 #[derive(Args, Debug)]
@@ -365,8 +366,8 @@ impl Syncer {
         }
         let bytes: u64 = plan.copy.iter().map(|listed| listed.source.size).sum();
         let text = format!(
-            "would copy {} files, {}; would delete {}; {} are the same",
-            plan.copy.len(),
+            "would copy {}, {}; would delete {}; {} are the same",
+            counted(plan.copy.len() as u64, "file"),
             show_bytes(bytes),
             plan.delete.len(),
             plan.unchanged
@@ -381,7 +382,8 @@ impl Syncer {
     fn print_summary(&mut self, plan: &SyncPlan, deleted: u64, sum: &TransferStats) -> Result<(), Failure> {
         let copied = plan.copy.len();
         let text = format!(
-            "{copied} files copied, {}; {deleted} deleted; {} were the same",
+            "{} copied, {}; {deleted} deleted; {} were the same",
+            counted(copied as u64, "file"),
             show_bytes(sum.bytes),
             plan.unchanged
         );
