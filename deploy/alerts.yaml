@@ -139,8 +139,36 @@ groups:
         for: 6h
         labels: { severity: warning }
         annotations:
-          summary: "chunks that were written as copies do not get their fragments"
+          summary: "chunks that were written as copies do not get their fragments, or do not reach their homes"
           do: "bring back the members that are down, free space on full disks, and fill empty slots"
+      - alert: HoldfastWitnessLow
+        expr: max by (job) (holdfast_health_finding{kind="witness_low"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "the witness has little or no room to stand in, so large writes will fail while a server is away"
+          do: "`holdfast cluster status` says how long the room lasts; bring the server back, or give the witness more room"
+      - alert: HoldfastWitnessFull
+        expr: max by (job) (holdfast_health_finding{kind="witness_full"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "a server is away and the witness has no room left, so large writes fail"
+          do: "bring the server back, or give the witness more room; otherwise `holdfast recover` accepts single copies"
+      - alert: HoldfastWitnessSharesHost
+        expr: max by (job) (holdfast_health_finding{kind="witness_shares_host"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "the witness runs on the host of a server, whose loss would stop requests"
+          do: "start a witness on a third machine, and run `holdfast cluster replace`"
+      - alert: HoldfastSecondCopyMissing
+        expr: max by (job) (holdfast_health_finding{kind="second_copy_missing"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "single copies were accepted, so one failed disk can lose large objects"
+          do: "bring the server back or replace it, and keep everything running until `holdfast_single_copy_chunks` is 0"
       - alert: HoldfastChunkShort
         expr: max by (job) (holdfast_health_finding{kind="chunk_short"}) == 1
         labels: { severity: critical }

@@ -725,6 +725,8 @@ LAYOUT_REFUSALS: dict[str, tuple[Json, str]] = {
     ".force": ({".force": True, ".remove": ["node-1"]}, "has_majority"),
     ".zone": ({".set": [{"member": "node-1", "zone": "a b"}]}, "without spaces"),
     ".capacity_bytes": ({".set": [{"member": "node-1", "capacity_bytes": 0}]}, "more than 0"),
+    ".witness": ({".set": [{"member": name, "witness": True} for name in ("node-1", "node-2")]}, "at most one"),
+    ".accept_single_copies": ({".accept_single_copies": ["node-1"]}, "takes its copies"),
     # No disk is full here, so only its type is tried.
     ".ignore_space": ({".ignore_space": "yes"}, "expected a boolean"),
     **dict.fromkeys((".set", ".member"), ({".set": [{"member": "nobody"}]}, "nobody is no member")),

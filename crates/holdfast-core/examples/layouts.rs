@@ -44,6 +44,7 @@ fn print_row(nodes: usize, zones: usize) {
         zone: format!("zone-{}", index % zones),
         host: format!("host-{index}"),
         capacity_bytes: 1 << 40,
+        is_witness: false,
     };
     let mut members: Vec<Member> = (0..nodes).map(member).collect();
     let layout = Layout::new(members.clone(), PARTITION_BITS);
@@ -86,6 +87,7 @@ fn print_disks_row(disks: usize, partition_bits: u8) {
         zone: String::new(),
         host: format!("host-{}", index / DISKS_PER_HOST),
         capacity_bytes: 1 << 40,
+        is_witness: false,
     };
     let mut members: Vec<Member> = (0..disks).map(disk).collect();
     let (layout, founding_time) = timed(|| Layout::new(members.clone(), partition_bits));

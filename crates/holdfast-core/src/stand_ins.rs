@@ -179,6 +179,15 @@ impl StandIns {
         self.excluded.push(node);
     }
 
+    /// Whether another member of a home's host could stand in for it. Unless members are disks, one of its zone will do.
+    pub(crate) fn has_neighbour<'a>(&self, step: &impl Step<'a>, tally: &Tally, home: NodeId) -> bool {
+        let layout = step.layout();
+        let place_of = |node| host_of(layout, node).or_else(|| zone_of(layout, node));
+        let is_free = |node| step.is_up(node) && tally.get(node).is_none() && !self.excluded.contains(&node);
+        let mut members = layout.serving().map(|member| member.id);
+        place_of(home).is_some() && members.any(|node| place_of(node) == place_of(home) && is_free(node))
+    }
+
     /// The homes for which `node` stands in. Empty if `node` is not a stand-in.
     pub(crate) fn owed_by(&self, node: NodeId) -> Vec<NodeId> {
         self.owes.get(&node).cloned().unwrap_or_default()

@@ -14,10 +14,11 @@
 //! | [`leases`] | B4, B7 | does a change of the registry hold everywhere once it is answered? |
 //! | [`locks`] | V2, V7, V8, V10 | does a lock hold, and is a removal forgotten safely? |
 //! | [`absence`] | X1 | when may a replaced body be freed while members are absent? |
+//! | [`witness`] | W1 to W5, T1 | can two servers and a witness lose a host whenever the budget says so? |
 //!
 //! The tests take under a minute. `main.rs` checks larger scopes, of up to 4.2 million states.
 //!
-//! **Weak**: one key, at most three writes, fixed homes except in [`joint`]. Clocks are only
+//! **Weak**: one key, at most three writes, fixed homes except in [`joint`] and [`witness`]. Clocks are only
 //! ordered.
 
 // Layer: the model checker, and the parts that models share.
@@ -33,3 +34,4 @@ pub mod leases;
 pub mod lives;
 pub mod locks;
 pub mod rounds;
+pub mod witness;

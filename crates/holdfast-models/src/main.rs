@@ -17,6 +17,7 @@ use holdfast_models::locks::{Ask, Locks, LocksScope, PutKind};
 use holdfast_models::rounds::Write::{CreateP, CreateQ, Delete};
 use holdfast_models::rounds::{Loss, RoundsModel, RoundsScope};
 use holdfast_models::search::{Model, search};
+use holdfast_models::witness::{Witness, WitnessScope};
 
 /// As many as fit into 16 GiB.
 const STATES_MAX: usize = 20_000_000;
@@ -52,6 +53,9 @@ fn main() -> ExitCode {
     }
     for (name, scope) in absence_scopes() {
         kept &= !is_selected(name) || is_kept(name, &Absence { scope, planted: &[] });
+    }
+    for (name, scope) in witness_scopes() {
+        kept &= !is_selected(name) || is_kept(name, &Witness { scope, planted: None });
     }
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -269,5 +273,20 @@ fn rounds_scopes() -> Vec<(&'static str, RoundsScope)> {
             "rounds, retry and lost record",
             losing(Loss::Record, RoundsScope::LATE_RETRY),
         ),
+    ]
+}
+
+fn witness_scopes() -> Vec<(&'static str, WitnessScope)> {
+    let single_reports = WitnessScope {
+        reports_singly: true,
+        ..WitnessScope::LINKS
+    };
+    let disks_and_links = WitnessScope {
+        cuts_max: 2,
+        ..WitnessScope::DISKS
+    };
+    vec![
+        ("witness, links and single reports", single_reports),
+        ("witness, disks and links", disks_and_links),
     ]
 }

@@ -320,12 +320,33 @@ listed_enum! {
         /// A block of a table became unreadable, and a member set its rows aside for that (rule R3).
         TablesDamaged,
         DamagedTablesPutAside,
+        /// Chunks that were acknowledged while a witness served, and those of which it had a copy then (rule W3).
+        ChunksBesideWitness,
+        ChunksOnWitness,
+        /// A witness refused a chunk, and still had room for records.
+        FullWitnessesMet,
+        /// Operators' changes that concern a witness, by their kind (rules W3, W5).
+        SingleCopiesAccepted,
+        WitnessesAdded,
+        WitnessesPromoted,
+        WitnessesDemoted,
+        WitnessesReplaced,
+        /// Layouts in which codes are converted to copies, because a witness serves (rule W2).
+        ConversionsBesideWitness,
+        /// A whole server beside a witness was destroyed, which the budget had promised.
+        ServersDestroyed,
     }
 }
 
 impl Situation {
     /// Situations that a few hundred seeds may miss.
-    pub const RARE: [Self; 18] = [
+    pub const RARE: [Self; 24] = [
+        Self::SingleCopiesAccepted,
+        Self::WitnessesPromoted,
+        Self::WitnessesDemoted,
+        Self::WitnessesReplaced,
+        Self::ConversionsBesideWitness,
+        Self::ServersDestroyed,
         Self::ZonesReplaced,
         Self::ZonesDestroyed,
         Self::HalvesSparedByVote,
@@ -368,6 +389,7 @@ const fn evidence_of(factor: Factor) -> &'static [Situation] {
         Factor::Feature(Feature::BudgetSpent) => &[Situation::BudgetsSpent],
         Factor::Feature(Feature::LongAbsence) => &[Situation::FreedWithoutAll],
         Factor::Feature(Feature::Rollback) => &[Situation::DisksRolledBack],
+        Factor::Feature(Feature::Witness) => &[Situation::ChunksBesideWitness],
         Factor::Fault(FaultKind::Loss) => &[Situation::MessagesLost],
         Factor::Fault(FaultKind::LateDelivery) => &[Situation::MessagesLate],
         Factor::Fault(FaultKind::Duplication) => &[Situation::MessagesDoubled],
@@ -387,6 +409,7 @@ const fn evidence_of(factor: Factor) -> &'static [Situation] {
         Factor::Fault(FaultKind::RowsLost) => &[Situation::RowsLost],
         Factor::Fault(FaultKind::PiecesLost) => &[Situation::PiecesLost],
         Factor::Fault(FaultKind::TableDamaged) => &[Situation::TablesDamaged],
+        Factor::Fault(FaultKind::WitnessFull) => &[Situation::FullWitnessesMet],
         Factor::Fault(_) => &[],
     }
 }
@@ -399,6 +422,7 @@ const fn evidence_with_codes(factor: Factor) -> Option<Situation> {
         Factor::Feature(Feature::Locks) => Some(Situation::CodedLocksRead),
         Factor::Feature(Feature::Uploads) => Some(Situation::CodedUploadsRead),
         Factor::Feature(Feature::DeletedBuckets) => Some(Situation::CodedBucketsDeleted),
+        Factor::Feature(Feature::Witness) => Some(Situation::ConversionsBesideWitness),
         _ => None,
     }
 }

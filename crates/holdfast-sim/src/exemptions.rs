@@ -31,7 +31,7 @@ pub enum Exemption {
     ThirdCopyLost,
     /// `BudgetHolds`: a record's hint was lost with its stand-in, and its homes have not had the time to compare (rule T1).
     HintLostWithStandIn,
-    /// `ReadsCurrent`: the disks of a single machine serve without a witness (rule Q6).
+    /// `ReadsCurrent`: the disks of a single machine serve without an observer (rule Q6).
     SingleMachineServes,
     /// `HomesFirst`: gossip has not yet noticed the end of a fault between the reader and this home (rule F3).
     HomeStillHeldDown,
@@ -72,6 +72,9 @@ pub enum Exemption {
     /// `GarbageRemoved`: an old copy has brought back a piece that was collected. The sweep finds it after its commit
     /// deadline, which lies beyond the run (rule T7).
     RevivedChunkAwaitsSweep,
+    /// `ChunksSurvive`: the chunk was acknowledged on one machine, after an operator had accepted single copies for one
+    /// of its homes (rule W3).
+    SingleCopyAccepted,
 }
 
 /// How often each exemption was used.

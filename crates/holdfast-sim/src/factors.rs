@@ -1,7 +1,7 @@
 //! The *factors* of a seed: the features that it uses, and the kinds of fault that may strike it.
 //!
 //! Each factor is drawn from a random stream of its own, and the cluster is then made large enough for all of them.
-//! Only [`EXCLUSIONS`], `FiveCopies`, and factors that need another one, limit their independence.
+//! Only [`EXCLUSIONS`], `FiveCopies`, `Witness`, and factors that need another one, limit their independence.
 //!
 //! A seed gets a subset, because additional faults can hide a bug. Garage's old layout code failed in 11 of 20 runs
 //! with crashes alone, and in none with crashes, partitions and clock errors.
@@ -47,6 +47,8 @@ listed_enum! {
         Rollback,
         /// One or two members are away for so long that garbage is collected without them (rule X1).
         LongAbsence,
+        /// The cluster is two servers and a witness, or grows into that shape (rules W1 to W5).
+        Witness,
     }
 }
 
@@ -116,6 +118,8 @@ listed_enum! {
         PiecesLost,
         /// A range of rows stays unreadable until the member sets its rows aside by itself (rule R3).
         TableDamaged,
+        /// For a while, the witness has room only for records. Mostly a server is away meanwhile (rule W3).
+        WitnessFull,
     }
 }
 
@@ -126,11 +130,15 @@ pub enum Factor {
 }
 
 const HOST_LOST: Factor = Factor::Fault(FaultKind::HostLost);
+const TWO_DISKS_LOST: Factor = Factor::Fault(FaultKind::TwoDisksLost);
 const BEYOND_QUORUM: &str = "no quorum or code promises to survive a host and a disk of another host";
+const TWO_COPIES: &str = "beside a witness, a chunk has only two copies";
 
 /// Pairs that no promise covers. A seed that draws both keeps the second.
-pub const EXCLUSIONS: [(Factor, Factor, &str); 2] = [
-    (HOST_LOST, Factor::Fault(FaultKind::TwoDisksLost), BEYOND_QUORUM),
+pub const EXCLUSIONS: [(Factor, Factor, &str); 4] = [
+    (TWO_DISKS_LOST, Factor::Feature(Feature::Witness), TWO_COPIES),
+    (TWO_DISKS_LOST, Factor::Fault(FaultKind::WitnessFull), TWO_COPIES),
+    (HOST_LOST, TWO_DISKS_LOST, BEYOND_QUORUM),
     (HOST_LOST, Factor::Fault(FaultKind::WrongParity), BEYOND_QUORUM),
 ];
 
@@ -190,12 +198,15 @@ impl Factor {
 
     /// How many of a thousand seeds draw it. Factors that make a seed expensive are rarer, and those with
     /// prerequisites are more frequent.
-    const fn chance(self, has_five_copies: bool) -> u64 {
+    const fn chance(self, has_five_copies: bool, has_witness: bool) -> u64 {
         use FaultKind as Fault;
         match self {
             // Real clusters combine five copies with a code and hosts. Independent draws would seldom do so.
             Self::Feature(Feature::Erasure) if has_five_copies => 1_000,
             Self::Feature(Feature::Hosts) if has_five_copies => 750,
+            // Most servers beside a witness have a member for each disk.
+            Self::Feature(Feature::Hosts) | Self::Fault(Fault::WitnessFull) if has_witness => 700,
+            Self::Feature(Feature::Witness) => 125,
             Self::Feature(Feature::FiveCopies) => 120,
             Self::Feature(Feature::Erasure) => 220,
             Self::Feature(Feature::BudgetSpent) => 400,
@@ -230,6 +241,7 @@ impl Factor {
                 none.with(Feature::Erasure)
             }
             Self::Feature(Feature::Rollback | Feature::LongAbsence) => none.with(Feature::Collection),
+            Self::Fault(Fault::WitnessFull) => none.with(Feature::Witness),
             _ => none,
         }
     }
@@ -282,13 +294,15 @@ impl FactorSet {
     }
 
     pub(crate) fn draw(seed: u64, forced: Forced) -> Self {
-        let is_drawn = |factor: Factor, has_five_copies| {
+        let is_drawn = |factor: Factor, has_five_copies, has_witness| {
             let mut rng = Rng::numbered(seed, Stream::Factors, factor.number());
-            forced.on.has(factor) || !forced.off.has(factor) && rng.per_mille(factor.chance(has_five_copies))
+            forced.on.has(factor)
+                || !forced.off.has(factor) && rng.per_mille(factor.chance(has_five_copies, has_witness))
         };
-        let has_five_copies = is_drawn(Feature::FiveCopies.into(), false);
+        let has_five_copies = is_drawn(Feature::FiveCopies.into(), false, false);
+        let has_witness = is_drawn(Feature::Witness.into(), false, false);
         let mut drawn: Self = Factor::all()
-            .filter(|factor| is_drawn(*factor, has_five_copies))
+            .filter(|factor| is_drawn(*factor, has_five_copies, has_witness))
             .collect();
         for (one, other, _) in EXCLUSIONS {
             if drawn.can_have(one) && drawn.can_have(other) {

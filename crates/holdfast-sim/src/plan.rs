@@ -1,8 +1,10 @@
 //! The plan of a seed: its factors, and a cluster whose promises cover them. It is drawn before anything runs.
 
+mod buckets;
 mod erasure;
 mod hosts;
 mod shapes;
+mod witness;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -23,6 +25,7 @@ pub use crate::factors::FaultKind;
 pub use erasure::ErasurePlan;
 pub(crate) use hosts::most_on_one_host;
 pub use shapes::Shape;
+pub use witness::{Location, Origin, WitnessPlan};
 
 /// Message life in runs that collect garbage, in milliseconds.
 const SHORT_LIFE_MS: u64 = 6_000;
@@ -35,14 +38,11 @@ const JOINERS_MAX: u64 = 3;
 /// Machines that replace two dead disks.
 const NEW_DISKS: usize = 2;
 
-/// The most machines in a run, including those that join later, unless the cluster has a [`Shape`].
+/// The most machines in a run, including those that join later, unless the cluster has a [`Shape`] or a witness.
 const MACHINES_MAX: usize = 8;
 
 /// The least N whose majority survives two lost disks.
 const N_FOR_TWO_LOSSES: u8 = 5;
-
-/// Keys of a bucket in a run with codes. Few keys are overwritten often, which leaves garbage to collect.
-const CODED_KEYS_MAX: usize = 24;
 
 /// A group of clients with buckets and checkers of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -149,6 +149,8 @@ pub struct SeedPlan {
     pub changes: Option<ChangePlan>,
     /// `None`: no code is ever set.
     pub erasure: Option<ErasurePlan>,
+    /// `None`: no member is ever a witness.
+    pub witness: Option<WitnessPlan>,
 }
 
 /// How the members change in a run.
@@ -186,7 +188,8 @@ fn draw_factors(seed: u64, forced: Forced) -> FactorSet {
                 )
         )
     };
-    let changes_layout = factors.has(Feature::Members) || factors.has(Feature::Erasure);
+    let changes_layout =
+        factors.has(Feature::Members) || factors.has(Feature::Erasure) || factors.has(Feature::Witness);
     if changes_layout && !forced.on.iter().any(is_fault) && Rng::new(seed, Stream::Calm).per_mille(120) {
         factors.iter().filter(|factor| !is_fault(*factor)).collect()
     } else if FaultKind::ALL.into_iter().any(|kind| factors.has(kind)) {
@@ -239,6 +242,26 @@ fn members_min(factors: FactorSet) -> usize {
     members.into_iter().fold(1, usize::max)
 }
 
+/// The drawn kinds of fault that can strike this cluster.
+fn possible_faults(
+    factors: FactorSet,
+    members: usize,
+    shape: Option<Shape>,
+    witness: Option<WitnessPlan>,
+) -> Vec<FaultKind> {
+    let is_possible = |kind: &FaultKind| match witness {
+        // A host is lost only if every layout so far survives that, and those before a growth do not.
+        Some(witness) => *kind != FaultKind::HostLost || witness.origin == Origin::Founded,
+        None if members == 1 && !factors.has(Feature::Members) => !kind.needs_peers(),
+        None => *kind != FaultKind::HostCutOff || shape.is_none_or(|shape| shape.hosts > 1),
+    };
+    let mut faults = Vec::from_iter(FaultKind::ALL.into_iter().filter(|kind| factors.has(*kind)));
+    let is_calm = faults.is_empty();
+    faults.retain(is_possible);
+    faults.extend((faults.is_empty() && !is_calm).then_some(FaultKind::PowerCut));
+    faults
+}
+
 impl SeedPlan {
     #[must_use]
     pub fn draw(seed: u64) -> Self {
@@ -248,22 +271,17 @@ impl SeedPlan {
     #[must_use]
     pub fn draw_with(seed: u64, forced: Forced) -> Self {
         let factors = draw_factors(seed, forced);
-        let (shape, kinds) = (
-            Shape::draw(seed, factors, members_min(factors)),
-            ClientKind::needed_for(factors),
-        );
-        let members = shape.map_or_else(
-            || draw_members(seed, factors),
-            |shape| shape.hosts * shape.disks_per_host,
-        );
-        let mut faults: Vec<FaultKind> = FaultKind::ALL.into_iter().filter(|kind| factors.has(*kind)).collect();
-        if members == 1 && !factors.has(Feature::Members) {
-            faults.retain(|kind| !kind.needs_peers());
-            faults.extend(faults.is_empty().then_some(FaultKind::PowerCut));
-        } else if shape.is_some_and(|shape| shape.hosts == 1) && factors.has(FaultKind::HostCutOff) {
-            faults.retain(|kind| *kind != FaultKind::HostCutOff);
-            faults.extend(faults.is_empty().then_some(FaultKind::PowerCut));
-        }
+        let (witness, kinds) = (WitnessPlan::draw(seed, factors), ClientKind::needed_for(factors));
+        let shape = Shape::draw(seed, factors, members_min(factors)).filter(|_| witness.is_none());
+        let members = match (witness, shape) {
+            (Some(witness), _) => witness.founders(),
+            (None, Some(shape)) => shape.hosts * shape.disks_per_host,
+            (None, None) => draw_members(seed, factors),
+        };
+        let has_sites = witness.map_or(!factors.has(Feature::Hosts) && members > 1, |witness| witness.has_sites);
+        // Beside a witness, a read of three of five homes would need all three, and so a damaged copy too.
+        let has_damage = factors.has(FaultKind::Rot) || factors.has(FaultKind::TableDamaged);
+        let homes_max = witness.filter(|_| has_damage).map_or(members, |_| N_DEFAULT.into());
         let mut rng = Rng::new(seed, Stream::Plan);
         let has_few_clients = kinds.len() > 1 || factors.has(Feature::Erasure);
         let mut plan = Self {
@@ -271,10 +289,10 @@ impl SeedPlan {
             factors,
             members,
             shape,
-            hosts: hosts::draw_hosts(seed, factors, members, shape),
+            hosts: witness.map_or_else(|| hosts::draw_hosts(seed, factors, members, shape), WitnessPlan::hosts),
             successors_count: 0,
             partition_bits: rng.between(0, 4) as u8,
-            faults,
+            faults: possible_faults(factors, members, shape, witness),
             fault_count: rng.between(6, 24),
             window_us: (rng.between(60, 75) + 175 * u64::from(factors.has(Feature::LongAbsence))) * 1_000_000,
             clients: kinds.len()
@@ -290,13 +308,13 @@ impl SeedPlan {
                 rng.between(1_000_000, 4_000_000)
             },
             latency_us: rng.spread(50, 4_000),
-            wide_area: draw_wide_area(seed).filter(|_| !factors.has(Feature::Hosts) && members > 1),
+            wide_area: draw_wide_area(seed).filter(|_| has_sites),
             counts_zones: Rng::numbered(seed, Stream::Holding, 2).per_mille(500),
             sync_us: rng.spread(100, 30_000),
             clock_offset_ms: *rng.pick(&[0, 60, 3_000, 3_000]),
             kernel_unknown: rng.per_mille(150),
             buckets: (0..rng.between(1, 2))
-                .map(|index| BucketPlan::draw(&mut rng, members, index))
+                .map(|index| BucketPlan::draw(&mut rng, homes_max, index))
                 .collect(),
             holds: Rng::new(seed, Stream::Holding).per_mille(500),
             has_gateway: factors.has(Feature::Gateway),
@@ -309,9 +327,11 @@ impl SeedPlan {
                 MESSAGE_LIFE_MS
             },
             has_two_dead_disks: factors.has(Feature::DisksLostInTurn)
+                && witness.is_none()
                 && Rng::numbered(seed, Stream::Faults, 1).per_mille(600),
             changes: None,
             erasure: None,
+            witness,
         };
         plan.has_disk_queues &= plan.sync_us <= QUEUED_SYNC_US_MAX;
         if plan.is_calm() {
@@ -324,36 +344,11 @@ impl SeedPlan {
         plan
     }
 
-    /// Gives the buckets quorums that survive the losses of the run, and fit its codes.
-    fn fit_buckets(&mut self) {
-        let (n_min, has_codes) = (self.n_min(), self.uses(Feature::Erasure));
-        for (index, bucket) in self.buckets.iter_mut().enumerate() {
-            // The first bucket takes any code that the run may need.
-            if bucket.n < n_min || has_codes && index == 0 {
-                (bucket.n, bucket.r, bucket.w) = (n_min, n_min / 2 + 1, n_min / 2 + 1);
-            }
-            if has_codes {
-                bucket.keys.truncate(CODED_KEYS_MAX);
-            }
-        }
-        let mut rng = Rng::new(self.seed, Stream::FewHomes);
-        let (n, losses) = (rng.between(1, 2) as u8, self.factors.disks_lost_at_once());
-        let changes = self.uses(Feature::Members);
-        let is_enough = losses == 0 || losses < n && !changes && !self.has_two_dead_disks;
-        if let Some(bucket) = self
-            .buckets
-            .last_mut()
-            .filter(|_| is_enough && !has_codes && rng.per_mille(150))
-        {
-            // A member with an outdated layout can answer a read below a majority by itself.
-            (bucket.n, bucket.r, bucket.w) = (n, if changes { n } else { 1 }, n);
-        }
-    }
-
-    /// Setting a code and replacing dead disks change the layout, too.
+    /// Setting a code, replacing dead disks and tending a witness change the layout, too.
     fn draw_changes(&mut self) {
         let (changes_members, has_codes) = (self.uses(Feature::Members), self.uses(Feature::Erasure));
-        if !changes_members && !has_codes && !self.has_two_dead_disks && !self.uses(Feature::BudgetSpent) {
+        let replaces_disks = self.has_two_dead_disks || self.uses(Feature::BudgetSpent);
+        if !changes_members && !has_codes && !replaces_disks && self.witness.is_none() {
             return;
         }
         let mut rng = Rng::new(self.seed, Stream::ChangePlan);
@@ -373,7 +368,11 @@ impl SeedPlan {
             1
         };
         self.changes = Some(ChangePlan {
-            joiners: if changes_members { joiners } else { 0 },
+            joiners: match self.witness {
+                Some(witness) => witness.machines() - self.members,
+                None if changes_members => joiners,
+                None => 0,
+            },
             pause_us_max: rng.between(3_000_000, 15_000_000),
             has_death,
             has_autopilot,
@@ -420,6 +419,9 @@ impl SeedPlan {
 
     /// The member with this id.
     pub(crate) fn member(&self, number: u64) -> Member {
+        if let Some(witness) = self.witness {
+            return witness.member(number, self.hosts.get(number as usize - 1).copied());
+        }
         let has_autopilot = self.changes.is_some_and(|changes| changes.has_autopilot);
         match self.hosts.get(number as usize - 1) {
             // Most joiners give the autopilot a spare on the host of the member that dies.
@@ -449,11 +451,11 @@ impl SeedPlan {
 
     /// The founding layout.
     pub fn layout(&self) -> Arc<Layout> {
-        let plain = if self.hosts.is_empty() {
-            layout(self.members, self.partition_bits)
-        } else {
-            let members = (1..=self.members as u64).map(|number| self.member(number));
-            Arc::new(Layout::of_disks(members.collect(), self.partition_bits))
+        let members = (1..=self.members as u64).map(|number| self.member(number));
+        let plain = match (self.hosts.is_empty(), self.witness) {
+            (true, None) => layout(self.members, self.partition_bits),
+            (true, Some(_)) => Arc::new(Layout::new(members.collect(), self.partition_bits)),
+            (false, _) => Arc::new(Layout::of_disks(members.collect(), self.partition_bits)),
         };
         let plain = self.with_zone_rule(plain);
         let Some(ErasurePlan {
@@ -479,6 +481,11 @@ impl SeedPlan {
 
     pub(crate) fn changes_members(&self) -> bool {
         self.changes.is_some() && self.uses(Feature::Members)
+    }
+
+    /// Whether clients write many chunks, and the checkers follow every piece of them.
+    pub(crate) const fn follows_chunks(&self) -> bool {
+        self.erasure.is_some() || self.witness.is_some()
     }
 
     pub(crate) fn block_bytes(&self) -> u32 {
@@ -526,45 +533,6 @@ impl SeedPlan {
     }
 }
 
-impl BucketPlan {
-    fn draw(rng: &mut Rng, members: usize, index: u64) -> Self {
-        let n: u8 = if members >= 5 && rng.per_mille(300) { 5 } else { 3 };
-        let majority = n / 2 + 1;
-        // Quorums always overlap, because the promises hold only then.
-        let (r, w) = if rng.per_mille(150) {
-            (majority, n.min(majority + 1))
-        } else {
-            (majority, majority)
-        };
-        let styles = [
-            ContextStyle::Blind,
-            ContextStyle::Contexts,
-            ContextStyle::Mixed,
-            ContextStyle::Storm,
-        ];
-        let style = styles[rng.weighted(&[31, 31, 31, 7])];
-        let wide = rng.per_mille(250);
-        let count = if wide { rng.between(60, 160) } else { rng.between(3, 30) };
-        Self {
-            name: format!("bucket-{index}"),
-            shards: *rng.pick(&[1, 1, 2, 4, 7]),
-            n,
-            r,
-            w,
-            keys: (0..count).map(|number| key_name(rng, number)).collect(),
-            style,
-            sloppy: rng.per_mille(650),
-        }
-    }
-}
-
-/// Names that test sorting: folders, prefixes of each other, the ends of the alphabet, a zero byte.
-fn key_name(rng: &mut Rng, number: u64) -> String {
-    let folder = *rng.pick(&["", "", "a/", "a/b/", "b/", "z/z/z/", "a\u{0}/", "ü/"]);
-    let tail = *rng.pick(&["", "", "", "\u{0}", "/", "~", "/x"]);
-    format!("{folder}k{number:03}{tail}")
-}
-
 thread_local! {
     static LAYOUTS: RefCell<BTreeMap<(usize, u8), Arc<Layout>>> = const { RefCell::new(BTreeMap::new()) };
 }
@@ -589,6 +557,7 @@ pub(crate) fn numbered_member(number: u64) -> Member {
         zone: format!("zone-{}", number % 3),
         host: format!("host-{number}"),
         capacity_bytes: 1 << 40,
+        is_witness: false,
     }
 }
 

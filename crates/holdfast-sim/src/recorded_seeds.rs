@@ -14,7 +14,7 @@ use crate::factors::FaultKind::{
 };
 use crate::factors::Feature::{
     self, BudgetSpent, Collection, Copies, DeadMember, DeletedBuckets, Erasure, FiveCopies, Hosts, LongAbsence,
-    Members, Plain, Rollback, Rounds, Uploads, Versions,
+    Members, Plain, Rollback, Rounds, Uploads, Versions, Witness,
 };
 use crate::factors::{Factor, Forced};
 
@@ -32,7 +32,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::StandInCountsBesideHome, &[Plain], &[Pause, SlowDisk, FalseNews], 1),
     (Planted::StandInOnCountedHost, &[Hosts], &[HostCutOff], 2),
     (Planted::OutdatedHomeBelieved, &[Plain, Rounds], &[Partition], 4),
-    (Planted::WitnessesNotNeeded, &[Plain], &[ShiftingOutage, Kill], 9),
+    (Planted::ObserversNotNeeded, &[Plain], &[ShiftingOutage, Kill], 9),
     (Planted::PromiseLoweredByCommit, &[Rounds], &[Reorder], 0),
     (Planted::HeldHintsPassGate, &[Plain, Collection], &[FalseNews], 9),
     (Planted::RepeatedAcceptUnsynced, &[Rounds], &[Duplication, SlowDisk], 1),
@@ -102,6 +102,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::DepartureIgnored, &[Plain, LongAbsence], &[Reorder], 0),
     (Planted::DamageTakenForCrash, &[Rounds], &[RowsLost], 14),
     (Planted::MissingSegmentUnnoticed, &[Erasure, BudgetSpent], &[PiecesLost], 1),
+    (Planted::SingleCopyUnaccepted, &[Witness], &[Kill], 0),
 ];
 
 #[must_use]

@@ -53,6 +53,8 @@ pub enum Stream {
     Losses = 20,
     /// Who is absent for long, and how.
     Absence = 21,
+    /// The servers beside a witness, what their operator does, and when the witness is full.
+    Witness = 22,
 }
 
 impl Rng {

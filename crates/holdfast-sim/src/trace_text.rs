@@ -288,10 +288,13 @@ fn piece_reply(reply: &PieceReply) -> String {
 /// The members go by their numbers in the run, which are one below their ids.
 #[must_use]
 pub fn layout(layout: &Layout) -> String {
-    let members = layout
-        .members()
-        .iter()
-        .filter_map(|member| Some(format!("n{} {:?}", member.id.0 - 1, layout.role(member.id)?)));
+    let members = layout.members().iter().filter_map(|member| {
+        let (number, role) = (member.id.0 - 1, layout.role(member.id)?);
+        let kind = if member.is_witness { " witness" } else { "" };
+        let is_uncovered = layout.uncovered_members().contains(&member.id);
+        let cover = if is_uncovered { " uncovered" } else { "" };
+        Some(format!("n{number} {role:?}{kind}{cover}"))
+    });
     let state = if layout.is_joint() { "joint" } else { "settled" };
     let codes = if layout.has_codes() {
         let choices: Vec<_> = layout.code_choices().collect();

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_client::types::layout::{ChangePhase, ChangePreview, ChangeRequest};
-use holdfast_client::types::zones::ZoneTuning;
+use holdfast_client::types::layout::{ChangePhase, ChangePreview};
+use holdfast_client::types::zones::ChangeWithZones;
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal};
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_node::random::random_bytes;
@@ -17,32 +17,32 @@ use crate::health::MemberHealth;
 use crate::layout_change::shares::StorageForm;
 use crate::layout_change::{
     ChangeRefusal, ChangeResult, MemberSpace, NamedBucket, PlannedChange, check_take_over, explain_refusal,
-    named_buckets, require_room, resolve_request, what_is_at_risk,
+    gets_new_witness, named_buckets, require_room, resolve_request, what_is_at_risk,
 };
 use crate::watch::WatchState;
 
 /// Timeout for counting buckets. A preview continues without the sizes of those that are not counted in time.
 const COUNTS_WITHIN: Duration = Duration::from_secs(10);
 
+/// A layout change that the cluster would accept now.
+pub struct ChangePlan {
+    pub change: LayoutChange,
+    /// The layout that the change produces.
+    pub next: Layout,
+    pub preview: ChangePreview,
+}
+
 /// Resolves a request into a layout change, and previews its effects without changing anything.
 pub async fn plan_change(
     backend: &Backend,
     node: &dyn NodeControl,
     watch: &WatchState,
-    request: &ChangeRequest,
-    zones: &ZoneTuning,
-) -> ChangeResult<(LayoutChange, ChangePreview)> {
+    request: &ChangeWithZones,
+) -> ChangeResult<ChangePlan> {
     let (before, up) = (node.layout(), members_up(backend));
     let registry = backend.cached_registry();
     let buckets = named_buckets(&registry);
-    let change = resolve_request(
-        request,
-        zones,
-        &before,
-        &buckets,
-        &up,
-        u16::from_le_bytes(random_bytes()),
-    )?;
+    let change = resolve_request(request, &before, &buckets, &up, u16::from_le_bytes(random_bytes()))?;
     let next = node
         .preview(&change)
         .map_err(|refusal| refused(backend, &refusal, &change, &before, &buckets))?;
@@ -52,6 +52,11 @@ pub async fn plan_change(
         let count = backend.count_objects(bucket).await;
         bucket_bytes.extend(count.map(|count| (bucket.settings.id, count.bytes)));
     }
+    let record_bytes = if gets_new_witness(&before, &next) {
+        record_bytes(backend, watch).await
+    } else {
+        None
+    };
     watch.ask_for_sizes();
     let (_, health) = watch.current_health().await;
     let space_of = |member: &MemberHealth| MemberSpace {
@@ -66,6 +71,7 @@ pub async fn plan_change(
         next: &next,
         buckets: &buckets,
         bucket_bytes: &bucket_bytes,
+        record_bytes,
         quorums: &registry.quorums(&before),
         code_facts: &node.running().map(NodeRuntime::code_facts).unwrap_or_default(),
         up: &up,
@@ -83,12 +89,20 @@ pub async fn plan_change(
     let converting = planned.converting_buckets();
     let converting = Vec::from_iter(converting.filter_map(|(_, row)| registry.bucket_by_id(row.id).cloned()));
     let counts = count_buckets(backend, &converting, COUNTS_WITHIN).await;
-    planned.add_conversion(&mut preview, request, &counts.counted.into_iter().collect());
+    planned.add_conversion(&mut preview, &request.change, &counts.counted.into_iter().collect());
     // Cancelling a conversion skips the check for room, so that one that has filled a disk can be undone.
-    if !request.ignore_space && !change.edits.contains(&LayoutEdit::CancelConversion) {
+    if !request.change.ignore_space && !change.edits.contains(&LayoutEdit::CancelConversion) {
         require_room(&preview)?;
     }
-    Ok((change, preview))
+    Ok(ChangePlan { change, next, preview })
+}
+
+/// Estimates the size of one copy of all records, which a witness holds. `None` unless all buckets are counted in time.
+async fn record_bytes(backend: &Backend, watch: &WatchState) -> Option<u64> {
+    let buckets = Vec::from_iter(backend.cached_registry().buckets().cloned());
+    let counts = count_buckets(backend, &buckets, COUNTS_WITHIN).await;
+    let sizes = watch.with_samples(&counts.counted);
+    (counts.uncounted == 0).then(|| sizes.iter().map(|(_, stored)| stored.record_bytes()).sum())
 }
 
 /// Explains why a layout change is refused, and adds what is at risk if it exceeds the failure budget.

@@ -4,7 +4,8 @@
 //! fills first, and the space that others have left then does not count. If buckets are coded, new data are expected in
 //! the forms of the stored ones. During a conversion, the estimate is that for the time after it.
 //!
-//! While a member is down, the others take its share as well, so a failure never adds room.
+//! While a member is down, the others take its share as well, so a failure never adds room. Beside a witness, only the
+//! disks of its own host do. The witness has no share, and `health/witness.rs` reports its room.
 //!
 //! **Weak**: the rows of small objects take more than their bytes, and deleted data that are not freed yet count as
 //! used.
@@ -12,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::usage::RoomForecast;
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{COPIES_BESIDE_WITNESS, Layout};
 use holdfast_core::types::bucket::{BucketSettings, Copies};
 use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_objects::features::usage_history::StoredGrowth;
@@ -81,12 +82,18 @@ pub(crate) fn estimate_room(
     };
     let room = |shares: &MemberShares| {
         let is_up = |id: &NodeId| members.get(id).is_some_and(|health| health.is_up);
-        let share_up: f64 = shares.iter().filter(|(id, _)| is_up(id)).map(|(_, share)| share).sum();
-        let factor = shares.values().sum::<f64>() / share_up;
+        let group = |id: &NodeId| layout.witness().and_then(|_| Some(&members.get(id)?.host));
+        let mut groups = BTreeMap::<_, [f64; 2]>::new();
+        for (id, share) in shares {
+            let [of_all, of_up] = groups.entry(group(id)).or_default();
+            *of_all += share;
+            *of_up += if is_up(id) { *share } else { 0.0 };
+        }
         // Running members take the load of absent ones, up to a full copy each. Absent ones keep their share.
         let present = |id: &NodeId, share: f64| {
             if is_up(id) {
-                (share * factor).min(1.0).max(share)
+                let [of_all, of_up] = groups[&group(id)];
+                (share * (of_all / of_up)).min(1.0).max(share)
             } else {
                 share
             }
@@ -94,7 +101,8 @@ pub(crate) fn estimate_room(
         let disks = shares.iter().filter_map(|(id, share)| disk(id, present(id, *share)));
         first_to_fill(&Vec::from_iter(disks))
     };
-    let copies = layout.homes_count(largest_n(layout, buckets)[1]);
+    let copies_max = layout.witness().map_or(usize::MAX, |_| COPIES_BESIDE_WITNESS);
+    let copies = layout.homes_count(largest_n(layout, buckets)[1]).min(copies_max);
     let mut forms = target_forms(layout, buckets);
     let weights = if forms.iter().any(|form| matches!(form, StorageForm::Coded(_))) {
         let weights = expected_forms(layout, &forms, &sizes);
@@ -108,6 +116,7 @@ pub(crate) fn estimate_room(
     for (form, weight) in &weights {
         add_shares(&mut shares, &form.shares(layout), *weight);
     }
+    shares.retain(|id, _| layout.witness() != Some(*id));
     let (bytes, limited_by) = room(&shares)?;
     let by_form = forms
         .into_iter()
@@ -316,6 +325,7 @@ mod tests {
             host: "a".to_owned(),
             zone: "z".to_owned(),
             capacity_bytes: DISK.total,
+            is_witness: false,
         };
         let layout = Layout::of_disks((1..=6).map(member).collect(), 6);
         let change = LayoutChange {

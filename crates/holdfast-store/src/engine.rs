@@ -461,6 +461,10 @@ impl Storage for Engine {
         is_full
     }
 
+    fn is_nearly_full(&self) -> bool {
+        self.is_full() || self.shared.space.is_nearly_full()
+    }
+
     fn is_exhausted(&self) -> bool {
         self.shared.space.is_exhausted()
     }

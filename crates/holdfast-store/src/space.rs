@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use holdfast_core::types::storage::{RESERVE_BYTES_MIN, default_reserve_bytes};
+use holdfast_core::types::storage::{RESERVE_BYTES_MIN, default_reserve_bytes, witness_reserve_bytes};
 use tracing::{info, warn};
 
 use crate::ballast::Ballast;
@@ -76,6 +76,7 @@ pub(crate) struct FreeSpace {
     started: Instant,
     /// When `statvfs` was last called, in milliseconds since `started` plus one. 0: never.
     asked_ms: AtomicU64,
+    nearly_full: AtomicBool,
     full: AtomicBool,
     exhausted: AtomicBool,
     refuses_deletions: AtomicBool,
@@ -104,6 +105,7 @@ impl FreeSpace {
             headroom,
             started: Instant::now(),
             asked_ms: AtomicU64::new(0),
+            nearly_full: AtomicBool::new(false),
             full: AtomicBool::new(false),
             exhausted: AtomicBool::new(false),
             refuses_deletions: AtomicBool::new(false),
@@ -154,6 +156,11 @@ impl FreeSpace {
         self.metadata.as_deref().is_some_and(Self::is_full) || self.full.load(Ordering::Relaxed)
     }
 
+    /// Whether the disk has less free space than a witness keeps for records.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.is_full() || self.nearly_full.load(Ordering::Relaxed)
+    }
+
     /// Whether the disk has less than half of its reserve left.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.is_full()
@@ -182,6 +189,8 @@ impl FreeSpace {
             Ok(disk) => {
                 let total = disk.f_blocks.saturating_mul(disk.f_frsize);
                 let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+                self.nearly_full
+                    .store(free < witness_reserve_bytes(total), Ordering::Relaxed);
                 let reserve = self.reserve_bytes.unwrap_or_else(|| default_reserve_bytes(total));
                 let free = free + self.ballast.as_ref().map_or(0, |ballast| ballast.adjust(free, reserve));
                 self.refuses_deletions

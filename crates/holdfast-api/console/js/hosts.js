@@ -16,6 +16,7 @@ import { say, sayProblem } from "./notice.js";
  * @property {string} zone
  * @property {string | null} path
  * @property {string | null} role
+ * @property {boolean} [witness]
  * @property {boolean} up
  * @property {boolean} maintenance
  * @property {{ disk_used_bytes: number, disk_total_bytes: number } | null} facts
@@ -98,6 +99,7 @@ export function hostsOf(view) {
  * @returns {[string, string]} A level and words.
  */
 export function hostState({ members, bays }) {
+  if (bays.length === 1 && members[0].witness) return [bays[0].level, bays[0].word];
   const up = members.filter((member) => member.up).length;
   const words = up === bays.length ? `${counted(up, "disk")} up` : `${up} of ${counted(bays.length, "disk")} up`;
   if (members.every((member) => member.maintenance)) return ["away", `in maintenance, ${words}`];

@@ -168,6 +168,12 @@ export const idleOf = (one) => live.view?.idle_disks?.find((idle) => idle.member
 
 /** The state of a member: a level and a word. */
 export function stateOf(one) {
+  const [level, word] = plainStateOf(one);
+  return [level, one.witness ? `${word}, witness` : word];
+}
+
+/** The state of a member, whether it is a witness or not. */
+export function plainStateOf(one) {
   if (one.role === "gone") return ["away", "gone"];
   if (one.maintenance) return ["away", one.up ? "up, in maintenance" : "in maintenance"];
   if (one.up && one.facts?.soundness === "filling") return ["watch", one.refill ? `refilling, ${one.refill.percent} %` : "refilling"];

@@ -48,8 +48,9 @@ export function open() {
 
 /** @type {(proposal: Proposal, accept: (proposal: Proposal) => unknown, decline: () => void) => HTMLElement} */
 function question(proposal, accept, decline) {
-  const word = proposal.gives_up ? "give up" : "recover";
-  const start = h("button", { class: proposal.gives_up ? "main danger" : "main", disabled: true }, proposal.gives_up ? "Give up and recover" : "Recover");
+  const weakens = proposal.step === "accept_single_copies";
+  const [word, label] = proposal.gives_up ? ["give up", "Give up and recover"] : weakens ? ["accept", "Accept single copies"] : ["recover", "Recover"];
+  const start = h("button", { class: proposal.gives_up || weakens ? "main danger" : "main", disabled: true }, label);
   const input = h("input", { autocomplete: "off", autocapitalize: "none", spellcheck: "false", on: { input: () => { start.disabled = input.value.trim() !== word; } } });
   /** @param {Event} event */
   const submit = (event) => {
@@ -57,7 +58,7 @@ function question(proposal, accept, decline) {
     accept(proposal);
   };
   return h("form", { class: "stack", on: { submit } }, h("p", {}, h("strong", {}, withCode(proposal.summary))),
-    proposal.risks.length > 0 && h("div", { class: proposal.gives_up ? "problem" : "attention" },
+    proposal.risks.length > 0 && h("div", { class: proposal.gives_up || weakens ? "problem" : "attention" },
       h("strong", {}, "What it risks"), proposal.risks.map((risk) => h("p", {}, withCode(risk)))),
     field(`Type “${word}” to go on`, input),
     h("div", { class: "row" }, start, h("button", { type: "button", on: { click: decline } }, "Not now")));

@@ -9,7 +9,7 @@ import { ago, bytes, counted, span } from "./format.js";
  *   healthy_disks: number, healthy_hosts: number, zones?: number }} Protection
  * @typedef {{ archive: string, began_ms: number, is_whole: boolean }} Backup
  * @typedef {{ members_are_disks: boolean, protection?: Protection | null, findings: { kind: string }[],
- *   members: { up: boolean, role: string | null }[],
+ *   members: { up: boolean, role: string | null, witness?: boolean }[],
  *   backup?: { last: Backup | null, last_whole: Backup | null } | null }} View
  * @typedef {{ buckets: import("./replication.js").Replicated[], replicas: import("./replication.js").Replica[] }} Replication
  * @typedef {import("./pages/overview.js").Overview} Overview
@@ -45,8 +45,10 @@ function protectionOf({ protection, members_are_disks: areDisks, members, backup
   // The first sentence gives the figures, and the others qualify them.
   const [claim = "", ...limits] = protection.sentence.match(/[^. ][^.]*\./g) ?? [];
   const endsReadOnly = claim.includes("then read-only");
+  // Beside a witness, the claim is about hosts alone.
+  const isOfHosts = /^Can lose \d+ host/.test(claim);
   const detail = [
-    areDisks && hosts > 0 && `Or ${counted(hosts, "whole host")}.`,
+    areDisks && hosts > 0 && !isOfHosts && `Or ${counted(hosts, "whole host")}.`,
     protection.zones && "Or 1 whole zone.",
     endsReadOnly && "It would then be read-only.",
     ...limits,
@@ -54,7 +56,7 @@ function protectionOf({ protection, members_are_disks: areDisks, members, backup
     ...protection.notes,
   ].filter(Boolean).join(" ");
   if (!disks) return [isReduced ? "alarm" : "watch", `Cannot afford to lose a ${noun}`, detail];
-  return [isReduced || (protection.writable_disks < disks && !endsReadOnly) ? "watch" : "good", `Can lose ${counted(disks, noun)}`, detail || "Every object survives that, and requests go on."];
+  return [isReduced || (protection.writable_disks < disks && !endsReadOnly) ? "watch" : "good", `Can lose ${isOfHosts ? counted(hosts, "host") : counted(disks, noun)}`, detail || "Every object survives that, and requests go on."];
 }
 
 /** @type {(overview: Overview) => string} */
@@ -68,7 +70,7 @@ export function roomLevel({ room, stored, forecast }) {
 function roomOf(overview, view) {
   if (!overview?.room) return ["away", "Unknown", ""];
   const { bytes: room, limited_by: limits } = overview.room;
-  if (room && view?.members.some((one) => !one.up && one.role === "serving")) {
+  if (room && view?.members.some((one) => !one.up && one.role === "serving") && !view.members.some((one) => one.witness)) {
     return ["watch", bytes(room), `There is more when all ${view.members_are_disks ? "disks" : "nodes"} are up.`];
   }
   const first = limits.length === 1 ? limits[0].name : "A shared file system";

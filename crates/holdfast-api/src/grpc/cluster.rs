@@ -142,6 +142,7 @@ fn member(member: &MemberStatus, view: &ClusterView, names: &NodeNames) -> v1::M
         clock_ahead_ms: member.clock_ahead_ms,
         hints_owed: member.hints_owed,
         facts: member.facts.as_ref().map(facts),
+        witness: member.is_witness,
     }
 }
 

@@ -19,6 +19,7 @@ use utoipa::openapi::security::{ApiKey, ApiKeyValue, HttpAuthScheme, HttpBuilder
 use utoipa::openapi::{self, RefOr, SecurityRequirement};
 use utoipa::{IntoResponses, OpenApi};
 
+use super::cluster::layout_witness::add_witness_fields;
 use super::problem_responses::{BadRequest, Denied, text};
 
 /// The path at which the OpenAPI document is served.
@@ -75,6 +76,7 @@ pub(super) async fn document() -> Response {
 fn whole() -> openapi::OpenApi {
     let mut document = super::routes::document();
     add_security_schemes(&mut document);
+    add_witness_fields(&mut document);
     let paths = std::mem::take(&mut document.paths.paths);
     document.paths = Paths::new();
     for (path, mut item) in paths {

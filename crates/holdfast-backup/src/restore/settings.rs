@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use holdfast_client::Error;
+use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::audit::AuditOptions;
 use holdfast_client::types::backups::RestoredAccess;
 use holdfast_client::types::layout::{ChangePhase, ChangeRequest, LayoutStatus};
@@ -17,6 +18,13 @@ use crate::nodes::ANSWER_TIMEOUT;
 const CONVERSION_WAIT_MAX: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const AUDIT_LOG: &str = "audit log";
+const COPIES_BESIDE_WITNESS: &str = "beside a witness each server keeps a whole copy";
+
+/// Whether a witness serves, beside which there are no erasure codes. Only the JSON has that field.
+fn has_witness(layout: &RestAnswer<LayoutStatus>) -> bool {
+    let mut members = layout.json()["members"].as_array().into_iter().flatten();
+    members.any(|member| member["witness"] == true && member["role"] == "serving")
+}
 
 impl BackupRestore<'_> {
     pub(super) async fn add_cluster_settings(&self, outcome: &mut RestoredAccess, dry_run: bool) {
@@ -76,7 +84,11 @@ impl BackupRestore<'_> {
         let layout = self.layout().await?;
         // Ignores the cluster's internal buckets, such as that of the audit log, which the layout also lists.
         let is_empty = layout.buckets.iter().all(|bucket| bucket.name.starts_with('_'));
-        if layout.default_erasure == NO_CODE && is_empty {
+        if has_witness(&layout) {
+            (outcome.warnings).push(format!(
+                "the default erasure code {code} is not restored: {COPIES_BESIDE_WITNESS}"
+            ));
+        } else if layout.default_erasure == NO_CODE && is_empty {
             let change = ChangeRequest {
                 default_erasure: Some(code.to_owned()),
                 ..ChangeRequest::default()
@@ -107,6 +119,10 @@ impl BackupRestore<'_> {
             return Ok(Vec::new());
         }
         match (saved.is_default, layout.default_erasure.as_str()) {
+            _ if saved.code != NO_CODE && has_witness(&layout) => Ok(vec![format!(
+                "{name} does not get its erasure code {}: {COPIES_BESIDE_WITNESS}",
+                saved.code
+            )]),
             (true, NO_CODE) => Err("it follows the cluster's default, which here is copies".to_owned()),
             (true, _) => Ok(Vec::new()),
             (false, _) => {
@@ -138,9 +154,9 @@ impl BackupRestore<'_> {
         changed.await
     }
 
-    async fn layout(&self) -> Result<LayoutStatus, Error> {
+    async fn layout(&self) -> Result<RestAnswer<LayoutStatus>, Error> {
         let layout = self.nodes.ask(ANSWER_TIMEOUT, async |node| node.layout_status().await);
-        Ok(layout.await?.into_typed())
+        layout.await
     }
 }
 

@@ -55,7 +55,8 @@ pub struct MemberShare {
     pub up: bool,
     /// Address of its REST endpoint, if known
     pub rest: String,
-    /// The fraction of all partitions of which the member keeps a copy, in the buckets with the most copies
+    /// The fraction of all partitions of which the member keeps a copy, in the buckets with the most copies. 0 for a
+    /// witness, which has all records and no chunks
     pub share: f64,
     /// The member's fraction of the partitions before the running change. Differs from `share` in the phase `filling`
     pub share_before: f64,
@@ -172,7 +173,7 @@ pub struct MemberReplacement {
     pub new: String,
 }
 
-/// Another zone or capacity for a member
+/// Another zone or capacity for a member, or whether it is a witness
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -205,7 +206,7 @@ pub struct ChangePreview {
     /// Whether each member is one disk of a host
     pub members_are_disks: bool,
     pub buckets: Vec<PreviewedBucket>,
-    /// Absent unless the change sets an erasure code or cancels a conversion
+    /// Absent unless the change sets an erasure code, cancels a conversion, or adds a witness to a cluster with codes
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erasure: Option<ErasurePreview>,
     pub moves: Vec<PlannedMove>,
@@ -239,7 +240,7 @@ pub struct PreviewedMember {
     /// The machine that it runs on
     pub host: String,
     pub capacity_bytes: u64,
-    /// Whether its role, zone or capacity changes
+    /// Whether its role, zone or capacity changes, or it begins or ceases to be a witness
     pub edited: bool,
     /// The fraction of all partitions of which the member has a copy before the change
     pub share_before: f64,

@@ -64,7 +64,8 @@ pub struct Recovery {
 pub struct RecoveryProposal {
     /// Identifies the proposed recovery action, for these members and this layout
     pub id: String,
-    /// The recovery action: `replace`, `remove`, `add`, `admit`, `take_over`, `give_up` or `end_refill`
+    /// The recovery action: `replace`, `remove`, `add`, `admit`, `take_over`, `give_up`, `end_refill` or
+    /// `accept_single_copies`
     pub step: Cow<'static, str>,
     pub summary: String,
     pub risks: Vec<String>,

@@ -1,8 +1,10 @@
-//! The settings for the links between zones, and a change of the layout that includes them.
+//! The settings for the links between zones, and a change of the layout that includes them and the edits for a witness.
+
+use std::collections::BTreeMap;
 
 use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::{Map, Value};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::{Map, Value, json};
 
 use super::layout::ChangeRequest;
 
@@ -24,14 +26,58 @@ pub struct ZoneTuning {
     pub uplink_bytes_per_s: Option<u64>,
 }
 
-/// The request body of a layout change, together with zone settings. It is a separate type because a new field in
-/// [`ChangeRequest`] would break programs that construct it.
-#[derive(Default, Debug, Serialize)]
+/// The request body of a layout change, together with zone settings and the edits for a witness. It is a separate type
+/// because a new field in [`ChangeRequest`] would break programs that construct it.
+#[derive(Default, Debug)]
+#[non_exhaustive]
 pub struct ChangeWithZones {
-    #[serde(flatten)]
     pub change: ChangeRequest,
-    #[serde(flatten)]
     pub zones: ZoneTuning,
+    /// The members of an absent server. Until they return, new chunks get one copy, and none on the witness.
+    pub accept_single_copies: Vec<String>,
+    /// Whether a member shall be a witness, by the `member` of an entry in [`ChangeRequest::set`]. It is sent as the
+    /// field `witness` of that entry, so a name without an entry has no effect.
+    pub witness: BTreeMap<String, bool>,
+}
+
+const ACCEPT_SINGLE_COPIES: &str = "accept_single_copies";
+const WITNESS: &str = "witness";
+
+impl From<ChangeRequest> for ChangeWithZones {
+    fn from(change: ChangeRequest) -> Self {
+        Self {
+            change,
+            ..Self::default()
+        }
+    }
+}
+
+/// The entries of `set` in the JSON of a request, each with its member's name.
+fn member_updates(fields: &mut Map<String, Value>) -> impl Iterator<Item = (String, &mut Map<String, Value>)> {
+    let updates = fields
+        .get_mut("set")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten();
+    updates.filter_map(|update| Some((update.get("member")?.as_str()?.to_owned(), update.as_object_mut()?)))
+}
+
+impl Serialize for ChangeWithZones {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = Map::new();
+        for part in [json!(self.change), json!(self.zones)] {
+            if let Value::Object(part) = part {
+                fields.extend(part);
+            }
+        }
+        for (member, update) in member_updates(&mut fields) {
+            update.extend((self.witness.get(&member)).map(|is_witness| (WITNESS.to_owned(), json!(is_witness))));
+        }
+        if !self.accept_single_copies.is_empty() {
+            fields.insert(ACCEPT_SINGLE_COPIES.to_owned(), json!(self.accept_single_copies));
+        }
+        fields.serialize(serializer)
+    }
 }
 
 // Deserializes by hand, because with serde's `flatten`, `ChangeRequest` would not see a misspelt field, and so could
@@ -41,9 +87,17 @@ impl<'de> Deserialize<'de> for ChangeWithZones {
         let mut fields = Map::<String, Value>::deserialize(deserializer)?;
         let of_zones = ["second_zone", "uplink_bytes_per_s"].map(|name| fields.remove_entry(name));
         let of_zones = Value::Object(of_zones.into_iter().flatten().collect());
+        let absent = fields.remove(ACCEPT_SINGLE_COPIES).unwrap_or_else(|| json!([]));
+        let mut witness = BTreeMap::new();
+        for (member, update) in member_updates(&mut fields) {
+            let wanted = serde_json::from_value::<Option<bool>>(update.remove(WITNESS).unwrap_or_default());
+            witness.extend(wanted.map_err(D::Error::custom)?.map(|is_witness| (member, is_witness)));
+        }
         Ok(Self {
             change: serde_json::from_value(Value::Object(fields)).map_err(D::Error::custom)?,
             zones: serde_json::from_value(of_zones).map_err(D::Error::custom)?,
+            accept_single_copies: serde_json::from_value(absent).map_err(D::Error::custom)?,
+            witness,
         })
     }
 }
@@ -95,5 +149,28 @@ mod tests {
         assert!(from_value::<ChangeWithZones>(json!({"second_zones": "wait"})).is_err());
         // Release 0.4.0 refuses fields that it does not know.
         assert_eq!(json!(ChangeWithZones::default()), json!(ChangeRequest::default()));
+    }
+
+    #[test]
+    fn the_edits_for_a_witness_return_from_a_preview_as_they_were_sent() {
+        let set = json!([
+            {"member": "a", "zone": "z", "capacity_bytes": null},
+            {"member": "w", "zone": null, "capacity_bytes": null, "witness": false},
+        ]);
+        let read: ChangeWithZones = from_value(json!({"set": set, "accept_single_copies": ["b"]})).unwrap();
+        assert_eq!(read.witness, [("w".to_owned(), false)].into());
+        let written = json!(read);
+        assert_eq!(
+            [&written["set"], &written["accept_single_copies"]],
+            [&set, &json!(["b"])]
+        );
+        for wrong in [
+            json!({"set": [{"member": "w", "witness": "on"}]}),
+            json!({"set": [{"witness": true}]}),
+            json!({"witness": true}),
+            json!({"accept_single_copies": "b"}),
+        ] {
+            assert!(from_value::<ChangeWithZones>(wrong.clone()).is_err(), "{wrong}");
+        }
     }
 }

@@ -139,7 +139,7 @@ impl AntiEntropyStep<'_> {
             (counted.repairing.is_empty() && core::mem::take(&mut counted.has_compared_records)).then_some(*member)
         });
         for member in equal.collect::<Vec<_>>() {
-            self.io_mut().membership.witness.records_compared(member);
+            self.io_mut().membership.observer.records_compared(member);
         }
     }
 }

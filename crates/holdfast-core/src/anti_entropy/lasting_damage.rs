@@ -79,8 +79,8 @@ impl AntiEntropyStep<'_> {
         let facts = code_facts(self.layout(), self.membership(), registry, self.config().planted);
         let mut uncompared = BTreeSet::from_iter(self.other_holders());
         let is_sound = |node: &NodeId| !facts.damaged.contains(node) && !facts.refilling.contains(node);
-        let witness = uncompared.iter().copied().find(is_sound);
-        let Some(witness) = witness.filter(|_| self.may_lose_rows(&facts)) else {
+        let source = uncompared.iter().copied().find(is_sound);
+        let Some(source) = source.filter(|_| self.may_lose_rows(&facts)) else {
             self.anti_entropy.lasting.preparation = None;
             return;
         };
@@ -98,7 +98,7 @@ impl AntiEntropyStep<'_> {
             CompareOp::spawn(self, *next);
         } else if !is_report_covered {
             let id = self.new_op();
-            self.spawned.push(Box::new(CopiesQuestionOp { id, to: witness }));
+            self.spawned.push(Box::new(CopiesQuestionOp { id, to: source }));
         } else if preparation.ends_us <= now.mono_us {
             self.emit(Effect::PutDamagedRowsAside);
         }

@@ -4,13 +4,17 @@
 //! may reach this node after a comparison. But a write that came after the loss has lost nothing. So once a member
 //! was seen without hints well after the loss, its later hints hold up nothing.
 //!
+//! Beside a witness, the lost disk may also have held a stray that was a chunk's second copy. No member knows of that
+//! stray, so the homes of chunks must compare with each other before the refill ends (rule W3).
+//!
 //! **Weak**: gossip does not date hints. A member that is never without hints holds up the refill, and all hints count
 //! again after a new layout, or when this node and the refilling member reconnect.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 
 use crate::bodies::compare::is_refilling;
-use crate::layout::MemberRole;
+use crate::layout::{DEFAULT_COPIES, MemberRole};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
@@ -22,6 +26,9 @@ const GOSSIP_DELAY_MS: u64 = 60_000;
 /// The time between two checks of which members hold hints according to gossip, in milliseconds.
 const SAMPLE_EVERY_MS: u64 = 500;
 
+/// The pause before a comparison with a chunk partner is retried for a refill, in milliseconds.
+const PARTNERS_RETRY_MS: u64 = 30_000;
+
 /// Which hints and strays have been delivered since one refilling member lost its disk.
 #[derive(Default)]
 struct Delivered {
@@ -31,6 +38,8 @@ struct Delivered {
     hints_of: BTreeSet<NodeId>,
     /// This node had no strays at some time after the hints that delayed the refill (and can become strays) were gone.
     own_strays: bool,
+    /// The [`chunk_partners`] with which this node has not compared its chunks since the loss.
+    uncompared: BTreeSet<NodeId>,
 }
 
 #[derive(Default)]
@@ -39,6 +48,11 @@ pub(crate) struct RefillDeliveries {
     /// From when gossip about hints is believed, and when it is sampled next, both in monotonic microseconds.
     believed_from_us: u64,
     next_sample_us: u64,
+    /// Beside a witness, when the last write has ended that may rely on a lost disk, in monotonic microseconds. Such a
+    /// write leaves a single copy and no hint, so earlier comparisons do not count.
+    writes_end_us: u64,
+    /// When this node next compares with the chunk partners that a refill waits for, in monotonic microseconds.
+    next_comparisons_us: u64,
     /// A member whose hints or strays held up some refill at the last sample.
     pub(crate) last_blocker: Option<NodeId>,
 }
@@ -56,6 +70,15 @@ fn hint_holders(step: &ReplicaStep<'_>) -> BTreeSet<NodeId> {
         .filter(may_deliver)
         .chain(own)
         .collect()
+}
+
+/// Beside a witness, the members that hold the second copies of this node's chunks, except for `refilling`.
+fn chunk_partners(step: &ReplicaStep<'_>, refilling: NodeId) -> BTreeSet<NodeId> {
+    let (layout, me) = (step.layout(), step.me());
+    let partitions = layout.partitions().take_while(|_| layout.has_witness());
+    let homes = partitions.map(|partition| layout.old_list(partition, layout.chunk_copies(DEFAULT_COPIES)));
+    let partners = homes.filter(|homes| homes.contains(&me)).flatten().copied();
+    partners.filter(|node| ![me, refilling].contains(node)).collect()
 }
 
 impl Delivered {
@@ -95,7 +118,35 @@ impl RefillDeliveries {
             .get(&peer)
             .filter(|delivered| delivered.run == run_of(step, peer));
         let is_blocked = delivered.unwrap_or(&Delivered::default()).blocker(step).is_some();
-        is_blocked || step.layouts().may_hold_unconverted()
+        let awaits_partners = delivered.map_or(step.layout().has_witness(), |delivered| {
+            !delivered.uncompared.is_empty()
+        });
+        let awaits_writes = step.now().mono_us < self.writes_end_us;
+        is_blocked || awaits_partners || awaits_writes || step.layouts().may_hold_unconverted()
+    }
+
+    /// The chunk partners for which some refill waits, if a comparison with them is due.
+    pub(super) fn take_due_partners(&mut self, step: &ReplicaStep<'_>) -> Vec<NodeId> {
+        if step.now().mono_us < self.writes_end_us.max(self.next_comparisons_us) {
+            return Vec::new();
+        }
+        let partners = self.by_refilling.values().flat_map(|delivered| &delivered.uncompared);
+        let partners = Vec::from_iter(partners.copied().filter(|node| step.is_up(*node)));
+        if !partners.is_empty() {
+            self.next_comparisons_us = step.now().after_ms(PARTNERS_RETRY_MS);
+        }
+        partners
+    }
+
+    /// Records a complete comparison of chunks. It counts only if the writes that a lost disk has confirmed had ended.
+    pub(super) fn chunks_compared(&mut self, peer: NodeId, begun_us: u64) {
+        for delivered in self
+            .by_refilling
+            .values_mut()
+            .filter(|_| begun_us >= self.writes_end_us)
+        {
+            delivered.uncompared.remove(&peer);
+        }
     }
 
     /// Records which members have no hints according to gossip, if a sample is due. Returns whether one was due.
@@ -118,8 +169,17 @@ impl RefillDeliveries {
             let delivered = self.by_refilling.entry(node).or_default();
             if delivered.run.is_none() {
                 (delivered.run, self.believed_from_us) = (run_of(step, node), now.after_ms(GOSSIP_DELAY_MS));
+                delivered.uncompared = chunk_partners(step, node);
+                if step.layout().has_witness() {
+                    // A confirmation counts for two message lives at most (rule Z1).
+                    self.writes_end_us = now.after_ms(step.config().message_life_ms.saturating_mul(2));
+                }
             }
-            if now.mono_us >= self.believed_from_us {
+            // A change of members hands over all chunks, which makes the comparisons with former partners needless.
+            delivered
+                .uncompared
+                .retain(|partner| step.layout().old_serving().contains(partner));
+            if now.mono_us >= self.believed_from_us.max(self.writes_end_us) {
                 delivered.sample(step);
             }
         }

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
 use crate::anti_entropy::compare::CompareOp;
+use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::member::facts::Trust;
@@ -63,5 +64,9 @@ impl AntiEntropyStep<'_> {
             }
         }
         due.into_iter().for_each(|node| CompareOp::spawn(self, node));
+        for partner in self.anti_entropy.deliveries.take_due_partners(self.below.replica()) {
+            self.anti_entropy.compared_without_chunks.remove(&partner);
+            CompareOp::spawn(self, partner);
+        }
     }
 }

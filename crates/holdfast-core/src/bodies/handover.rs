@@ -152,6 +152,6 @@ fn may_still_arrive(step: &ReplicaStep<'_>, partition: Partition) -> bool {
 pub(crate) fn has_other_sender(step: &ReplicaStep<'_>, homes: &[(NodeId, Option<bool>)]) -> bool {
     let may_hold = |(home, holds): &&(NodeId, Option<bool>)| holds.unwrap_or_else(|| step.is_up(*home));
     homes.iter().find(may_hold).is_some_and(|(first, _)| {
-        *first != step.me() && (!step.layout().is_joint() || step.layout().voters().any(|old| old == *first))
+        *first != step.me() && (!step.layout().is_joint() || step.layout().old_members().any(|old| old == *first))
     })
 }

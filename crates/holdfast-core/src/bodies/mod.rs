@@ -11,7 +11,7 @@
 //!
 //! For both, `make.rs` repairs a damaged piece, `strays.rs` moves pieces that have reached the wrong disk,
 //! `hedge.rs` says when a read asks another member, `compare.rs` lists chunks for anti-entropy, `handover.rs`
-//! follows a change of the layout, and `remove.rs` deletes garbage.
+//! follows a change of the layout, and `remove.rs` deletes garbage. `witness.rs` says when a witness takes a copy.
 //!
 //! The replica below only stores what it is given. The layers above run the scans and timers of
 //! comparisons, handoff and handover, which chunks share with rows.
@@ -31,4 +31,5 @@ pub(crate) mod serve;
 pub(crate) mod strays;
 pub(crate) mod stripe_read;
 pub(crate) mod stripe_write;
+mod witness;
 pub(crate) mod write;

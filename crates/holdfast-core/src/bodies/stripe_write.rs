@@ -455,6 +455,7 @@ mod tests {
             zone: "z".into(),
             host: host.to_lowercase().collect(),
             capacity_bytes: 1,
+            is_witness: false,
         };
         let layout = Layout::new(letters().map(member).collect(), 0);
         let all: Vec<NodeId> = letters().map(|(id, _)| id).collect();

@@ -8,13 +8,15 @@
 //! strays, so a stand-in notes them in its worklist instead of a hint.
 //!
 //! Under a raised default, a write counts three of five homes, but sends only three copies. A further one follows for
-//! each that fails or is late, and is a stray as well (rule T3).
+//! each that fails or is late, and is a stray as well (rule T3). A witness gets its copies in the same way
+//! (`witness.rs`).
 
 use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::bodies::placement::{Placement, chunk_partition, write_quorum};
 use crate::bodies::strays::note_if_stray;
+use crate::bodies::witness::{lacks_room, needed_reserve, single_copy_quorum, unasked_server, uncovered_homes};
 use crate::layout::N_DEFAULT;
 use crate::origin::Origin;
 use crate::replica::chunks::ChunkWaiter;
@@ -26,8 +28,9 @@ use crate::stand_ins::{StandIns, unresponsive_and_needed};
 use crate::types::bucket::BucketSettings;
 use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Code, Piece};
-use crate::types::ids::NodeId;
+use crate::types::ids::{NodeId, Partition};
 use crate::types::invariant::invariant;
+use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::response_times::{DiskWork, OUTLIER_FACTOR};
 use crate::types::storage::{ChunkHeader, ChunkWriteError, Space, WriteSeq};
@@ -58,6 +61,8 @@ pub(crate) struct WriteChunkOp {
     settings: BucketSettings,
     tally: Tally,
     stand_ins: StandIns,
+    /// The absent homes that the write does without. The other home keeps a hint for them, which the status counts.
+    uncovered: Vec<NodeId>,
     /// The batch to sync before this node's own copy counts: its hint, or its row in the worklist of strays.
     owed: WriteSeq,
     /// When the write's timeouts begin: at its start, or once the copies have crossed their network links (rule Z1).
@@ -70,6 +75,16 @@ pub(crate) struct WriteChunkOp {
     deadline_us: u64,
     answered: bool,
     refusal: Option<Refusal>,
+}
+
+/// The quorum of a chunk's write, and the uncovered homes that it does without (rule W3).
+fn quorum_of(step: &ReplicaStep<'_>, partition: Partition, settings: &BucketSettings) -> (Tally, Vec<NodeId>) {
+    let uncovered = uncovered_homes(step, partition, settings);
+    if uncovered.is_empty() && !(step.is_planted(Planted::SingleCopyUnaccepted) && step.layout().has_witness()) {
+        (write_quorum(step.buckets(), partition, settings), uncovered)
+    } else {
+        (single_copy_quorum(step, partition, settings), uncovered)
+    }
 }
 
 pub(super) fn header_of(step: &ReplicaStep<'_>, write: &WriteChunk) -> ChunkHeader {
@@ -128,7 +143,7 @@ impl ConfirmationTimes {
 impl WriteChunkOp {
     pub(crate) fn new(step: &mut ReplicaStep<'_>, origin: Origin, deadline_ms: u32, write: WriteChunk) -> Self {
         let header = header_of(step, &write);
-        let partition = header.partition;
+        let (tally, uncovered) = quorum_of(step, header.partition, &write.settings);
         Self {
             id: step.new_op(),
             origin,
@@ -140,7 +155,8 @@ impl WriteChunkOp {
             confirmations: ConfirmationTimes::default(),
             begun_us: step.now().mono_us,
             resend_us: step.now().after_ms(RESEND_MS),
-            tally: write_quorum(step.buckets(), partition, &write.settings),
+            tally,
+            uncovered,
             deadline_us: step.now().after_ms(u64::from(deadline_ms)),
             patience_ms: RESEND_MS.min(u64::from(deadline_ms) / PATIENCE_DIVISOR),
             answered: false,
@@ -159,13 +175,16 @@ impl WriteChunkOp {
         step.layout().chunk_copies(copies) != copies || code_of(step, &self.header, &self.settings).is_some()
     }
 
-    /// Whether copies beyond the third are sent only when the quorum needs them (rule T3).
+    /// Whether copies beyond the chunk's own homes are sent only when the quorum needs them (rules T3, W3).
     fn sends_on_demand(&self, step: &ReplicaStep<'_>) -> bool {
-        step.layout().has_raised_default() && self.leaves_strays(step)
+        (step.layout().has_raised_default() || step.layout().has_witness()) && self.leaves_strays(step)
     }
 
     /// The home to ask next, if too few copies are stored or on their way to responsive homes.
     fn next_home(&self, step: &ReplicaStep<'_>) -> Option<NodeId> {
+        if step.layout().has_witness() {
+            return needed_reserve(step, &self.tally);
+        }
         let mut expected = self.tally.needing(N_DEFAULT.into());
         for slow in self.tally.with(Vote::Asked).filter(|home| step.is_unresponsive(*home)) {
             expected.set(slow, Vote::Down);
@@ -174,8 +193,24 @@ impl WriteChunkOp {
     }
 
     fn ask_needed_homes(&mut self, step: &mut ReplicaStep<'_>) {
+        if step.layout().has_witness() {
+            self.ask_servers(step);
+        }
         while let Some(home) = self.next_home(step) {
             self.ask_home(step, home);
+        }
+    }
+
+    /// Asks the homes on both servers. Another disk of its server stands in for one that has failed, because the
+    /// witness is small (rule W3).
+    fn ask_servers(&mut self, step: &mut ReplicaStep<'_>) {
+        while let Some(home) = unasked_server(step, &self.tally, self.header.partition, &self.settings) {
+            self.ask_home(step, home);
+        }
+        for home in [Vote::Down, Vote::No].map(|vote| self.tally.vacant(vote)).concat() {
+            if self.settings.sloppy && self.stand_ins.has_neighbour(step, &self.tally, home) {
+                self.seat_stand_ins(step, &[home]);
+            }
         }
     }
 
@@ -186,7 +221,7 @@ impl WriteChunkOp {
     }
 
     fn ask_home(&mut self, step: &mut ReplicaStep<'_>, home: NodeId) {
-        if home == step.me() && step.disk().is_full() {
+        if home == step.me() && lacks_room(step) {
             self.note(step, home, Err(Refusal::DiskFull));
         } else if step.is_up(home) {
             self.tally.set(home, Vote::Asked);
@@ -197,6 +232,13 @@ impl WriteChunkOp {
     }
 
     fn ask_homes(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        // Uncovered members may return during the write. They still count as lost, so none may get the single copy.
+        if !self.uncovered.is_empty() {
+            for node in step.layout().uncovered_members() {
+                self.tally.set(*node, Vote::Down);
+                self.stand_ins.exclude(*node);
+            }
+        }
         if !self.sends_on_demand(step) {
             self.ask_remaining_homes(step);
         }
@@ -209,6 +251,9 @@ impl WriteChunkOp {
         let mut owes = self.stand_ins.owed_by(home);
         if self.leaves_strays(step) {
             owes.clear();
+        }
+        if self.tally.homes().any(|own| own == home) {
+            owes.extend(&self.uncovered);
         }
         if home == step.me() {
             let (waiter, header, body) = (ChunkWaiter::Own(self.id), self.header.clone(), self.body.clone());
@@ -292,7 +337,7 @@ impl WriteChunkOp {
 
     fn send_to_stand_ins(&mut self, step: &mut ReplicaStep<'_>, stand_ins: Vec<NodeId>) {
         for node in stand_ins {
-            if node == step.me() && step.disk().is_full() {
+            if node == step.me() && lacks_room(step) {
                 self.note(step, node, Err(Refusal::DiskFull));
             } else {
                 self.send_to(step, node);
@@ -383,11 +428,11 @@ where
         self.origin.client().filter(|_| !self.answered)
     }
 
-    /// Loads this node's hint for the chunk, because a coordinator that is no home may become a stand-in.
+    /// Loads this node's hint for the chunk, which it writes as a stand-in, or for an uncovered home.
     fn load(&self, step: &L::Step<'_>, event: &OperationEvent) -> Load {
         let step = step.replica();
         let is_home = self.tally.homes().any(|home| home == step.me());
-        if is_home && !matches!(event, OperationEvent::LayoutChanged) {
+        if is_home && self.uncovered.is_empty() && !matches!(event, OperationEvent::LayoutChanged) {
             return Load::NONE;
         }
         Load::row(Space::ChunkHints, &chunk_key(self.header.partition, self.header.id))
@@ -472,7 +517,7 @@ where
             return Some(Progress::Done);
         }
         (self.id, self.stand_ins, self.owed) = (step.new_op(), StandIns::default(), WriteSeq(0));
-        self.tally = write_quorum(step.buckets(), self.header.partition, &self.settings);
+        (self.tally, self.uncovered) = quorum_of(step, self.header.partition, &self.settings);
         Some(self.ask_homes(step))
     }
 
@@ -486,7 +531,7 @@ where
 
 /// The reason why this disk must refuse to store pieces now, if there is one.
 pub(super) fn write_refusal(step: &ReplicaStep<'_>) -> Option<Refusal> {
-    if step.disk().is_full() {
+    if lacks_room(step) {
         Some(Refusal::DiskFull)
     } else {
         step.disk().trust().is_condemned().then_some(Refusal::Abstains)

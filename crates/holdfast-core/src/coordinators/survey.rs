@@ -106,7 +106,14 @@ impl HintSurvey {
             return (step.half()).is_none_or(|half| !half.has_restarted || half.is_guaranteed(&silent, copies));
         }
         // Require half of the members to answer, or a majority beyond a network partition could hold unseen hints.
-        if 2 * self.answers.len() < storing_members(step).count() {
+        // Beside a witness the voters count, because one server may have most of the disks (rule W4).
+        let (answered, all) = if layout.old_witness().is_some() {
+            let answered = layout.voters().filter(|voter| self.has_answered(*voter));
+            (answered.count(), layout.voters().count())
+        } else {
+            (self.answers.len(), storing_members(step).count())
+        };
+        if 2 * answered < all {
             return false;
         }
         // Fail if a silent member may hold a hint that gossip has not reported yet. Stand-ins avoid the machines of the
@@ -129,7 +136,7 @@ impl HintSurvey {
             })
         };
         let unknown_count = silent_homes.iter().filter(|home| !is_vouched_for(home)).count();
-        unknown_count < copies || step.is_planted(Planted::WitnessesNotNeeded)
+        unknown_count < copies || step.is_planted(Planted::ObserversNotNeeded)
     }
 }
 

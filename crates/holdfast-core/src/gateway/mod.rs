@@ -26,7 +26,7 @@ use crate::chord::{ChordPeer, Lookup};
 use crate::coordinators::forward::attempt::ForwardAttempt;
 use crate::gateway::known_nodes::KnownNodes;
 use crate::gateway::request::{
-    NextStep, PendingRequest, RequestStage, RequestSubject, answer_wait_ms, failure, forward_candidates, homes_count,
+    NextStep, PendingRequest, RequestStage, RequestSubject, answer_wait_ms, failure, forward_candidates, homes_in_turn,
     next_step, position_of, turn_of,
 };
 use crate::gateway::route_cache::RouteCache;
@@ -212,7 +212,8 @@ impl GatewayDispatch<'_> {
                 let nodes = self.gateway.routes.nodes_of(self.now, to);
                 // Look the route up again if all its nodes have been evicted from the known nodes as idle.
                 let nodes = nodes.filter(|nodes| nodes.iter().any(|node| known_nodes.knows(*node)));
-                nodes.map(|nodes| forward_candidates(nodes, homes_count(&request.what), turn_of(&request.what, op)))
+                let homes = homes_in_turn(&request.what, || self.gateway.routes.suggests_witness());
+                nodes.map(|nodes| forward_candidates(nodes, homes, turn_of(&request.what, op)))
             }
         };
         match candidates {

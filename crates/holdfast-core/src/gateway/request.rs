@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use crate::bodies::placement::chunk_position;
 use crate::chord::Lookup;
 use crate::coordinators::forward::attempt::ForwardAttempt;
+use crate::layout::COPIES_BESIDE_WITNESS;
 use crate::types::ids::{NodeId, Position, Tick};
 use crate::types::place::{shard_of, shard_position};
 use crate::types::response_times::DiskWork;
@@ -108,6 +109,17 @@ pub(crate) const fn homes_count(request: &Request) -> u8 {
         Request::ReadChunk(read) => read.settings.n,
         Request::List(list) | Request::WholeList(list) => list.settings.n,
         Request::Count(settings) => settings.n,
+    }
+}
+
+/// How many of a route's nodes take turns to get a request. A witness would only pass a chunk on, through its small
+/// memory and its own link, so it is asked after both servers (rule W2).
+pub(crate) fn homes_in_turn(request: &Request, suggests_witness: impl FnOnce() -> bool) -> u8 {
+    let homes = homes_count(request);
+    if matches!(request, Request::WriteChunk(_) | Request::ReadChunk(_)) && suggests_witness() {
+        homes.min(COPIES_BESIDE_WITNESS as u8)
+    } else {
+        homes
     }
 }
 

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::layout::LayoutStamp;
+use crate::layout::{COPIES_BESIDE_WITNESS, LayoutStamp};
 use crate::types::ids::{NodeId, Partition, Position};
 use crate::types::place::{PARTITION_BITS_MAX, partition_of};
 use crate::types::time::Now;
@@ -35,6 +35,14 @@ impl RouteCache {
     pub(super) fn nodes_of(&self, now: Now, position: Position) -> Option<&[NodeId]> {
         let (until_us, nodes) = self.routes.get(&partition_of(position, self.partition_bits))?;
         (*until_us > now.mono_us).then_some(nodes)
+    }
+
+    /// Whether all cached routes have the same third node, as they do beside a witness (rule W1). Routes do not name the
+    /// witness, so that gateways of earlier releases can read them. A wrong guess only leaves one home out of the turns.
+    pub(super) fn suggests_witness(&self) -> bool {
+        let mut thirds = self.routes.values().map(|(_, nodes)| nodes.get(COPIES_BESIDE_WITNESS));
+        let first = thirds.next().flatten();
+        first.is_some() && thirds.all(|third| third == first)
     }
 
     pub(super) fn partition_of(&self, position: Position) -> Partition {
@@ -116,6 +124,23 @@ mod tests {
         routes.learn(at(0), key_route(3, 7));
         routes.forget(position);
         assert_eq!(routes.nodes_of(at(1), position), None);
+    }
+
+    #[test]
+    fn only_a_third_node_that_all_routes_share_suggests_a_witness() {
+        let mut routes = RouteCache::default();
+        assert!(!routes.suggests_witness());
+        for (partition, nodes, suggests) in [(0, [1, 2, 3], true), (1, [2, 1, 3], true), (2, [3, 1, 2], false)] {
+            let nodes = nodes.map(NodeId).into();
+            routes.learn(
+                at(0),
+                KeyRoute {
+                    nodes,
+                    ..key_route(partition, 1)
+                },
+            );
+            assert_eq!(routes.suggests_witness(), suggests);
+        }
     }
 
     #[test]

@@ -35,7 +35,8 @@ impl Grace {
         if garbage_bytes == 0 {
             return Self::WHOLE;
         }
-        let up = step.layout().serving().filter(|member| step.is_up(member.id));
+        // A witness is small and holds no bodies at rest, so its free space must not cut running downloads short.
+        let up = (step.layout().serving()).filter(|member| !member.is_witness && step.is_up(member.id));
         let disks = up.filter_map(|member| step.membership().gossip.facts_of(member.id));
         let room = disks.filter(|disk| disk.disk_total_bytes > 0).map(|disk| {
             let unusable = disk

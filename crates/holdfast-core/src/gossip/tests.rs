@@ -98,6 +98,7 @@ impl Cluster {
             zone: String::new(),
             host: String::new(),
             capacity_bytes: 1,
+            is_witness: false,
         });
         let mut cluster = Self {
             now_us: 0,

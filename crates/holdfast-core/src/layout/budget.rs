@@ -127,10 +127,10 @@ impl Layout {
         }
     }
 
-    /// The members that count as lost: down, refilling or being removed, except for spares that hold no writes.
+    /// The members that count as lost: down, refilling, uncovered or being removed, except for spares without writes.
     pub(crate) fn lost_members(&self, down: &BTreeSet<NodeId>, facts: &CodeFacts) -> BTreeSet<NodeId> {
         let gone = self.with_role(MemberRole::Gone);
-        let absent = down.iter().chain(&facts.refilling).chain(&gone);
+        let absent = down.iter().chain(&facts.refilling).chain(&self.uncovered).chain(&gone);
         absent
             .copied()
             .filter(|node| self.may_hold_writes(*node, facts))
@@ -174,9 +174,11 @@ impl Layout {
         if let Some(left) = allowed.checked_sub(count) {
             return Some(Cover::Count { left });
         }
+        let voters = self.old_list(Partition(0), N_ALL);
+        let may_vote = |node: &&NodeId| self.old_witness().is_none() || voters.contains(node);
         let without_spares = lost.iter().filter(|node| !self.is_spare_or_drained_spare(**node));
         let is_covered = self.most_in_one(HOST, lost) == lost.len()
-            && without_spares.count() < majority(self.old_list(Partition(0), N_ALL).len())
+            && without_spares.filter(may_vote).count() < majority(voters.len())
             && self.settings.members_are_disks
             && self.are_writes_in_several(HOST, quorums);
         is_covered.then_some(Cover::Host)
@@ -225,8 +227,8 @@ impl Layout {
         let quorums = self.write_quorums(quorums);
         let is_spread = |partition| {
             let keeps_k = |code: Code| {
-                let homes = self.old_list(partition, code.width());
-                homes.len() >= usize::from(code.k()) + self.most_in_one(group, homes)
+                let homes = self.old_slot_holders(partition, code);
+                homes.len() >= usize::from(code.k()) + self.most_in_one(group, &homes)
             };
             let keeps_copy = |(n, w): &(u8, usize)| self.most_in_one(group, self.old_list(partition, *n)) < *w;
             quorums.iter().all(keeps_copy) && self.codes_in_use().all(keeps_k)

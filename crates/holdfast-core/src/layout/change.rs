@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use crate::layout::rebalance::rebalance;
 use crate::layout::{
     CodeChoice, CodeFacts, CodeMisfit, Layout, LayoutSettings, LayoutStamp, Member, MemberRole, MovingChunks, OldHomes,
-    PLACE_NAME_BYTES_MAX,
+    PLACE_NAME_BYTES_MAX, WitnessMisfit,
 };
 use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, NodeId, Partition};
@@ -46,7 +46,7 @@ pub enum LayoutEdit {
         old: NodeId,
         new: NodeId,
     },
-    /// Changes the zone, host or capacity of the member with this id.
+    /// Changes the zone, host or capacity of the member with this id, or whether it is a witness.
     Update(Member),
     /// Renames a host to a name that no member uses. A rename must be the only edit of its change.
     RenameHost {
@@ -69,6 +69,8 @@ pub enum LayoutEdit {
     },
     /// Cancels all running conversions: each bucket returns to the code or the copies that it had before.
     CancelConversion,
+    /// Accepts that new chunks have a single copy while these members are down, as the witness is full (rule W3).
+    AcceptSingleCopies(Vec<NodeId>),
 }
 
 /// Why a change of the layout was refused.
@@ -118,6 +120,7 @@ pub enum LayoutRefusal {
     },
     /// No conversion between erasure codes is running, so none can be cancelled.
     NoConversion,
+    WitnessMisfit(WitnessMisfit),
 }
 
 /// The N and W of the buckets that exist.
@@ -146,6 +149,7 @@ impl Layout {
         let mut old = next.old.take().unwrap_or_else(|| OldHomes {
             members: self.serving().cloned().collect(),
             lists: self.lists.clone(),
+            witness: self.witness,
             changing_copies: BTreeMap::new(),
             gives_up: false,
             recalled: BTreeSet::new(),
@@ -176,12 +180,14 @@ impl Layout {
         if serving.is_empty() {
             return Err(LayoutRefusal::NoMemberLeft);
         }
+        next.admit_witness(&serving, &mut old.changing_copies, facts)?;
         if serving == old.members {
             next.lists.clone_from(&old.lists);
         } else if !self.serving().eq(&serving) || next.lists != self.lists {
             next.lists = rebalance(&next.lists, &serving);
         }
-        next.old = (next.lists != old.lists || !old.changing_copies.is_empty()).then_some(old);
+        let keeps_homes = next.lists == old.lists && next.witness == old.witness && old.changing_copies.is_empty();
+        next.old = (!keeps_homes).then_some(old);
         next.forget_gone(self);
         // A member that leaves before it has fully joined lowers the budget if it holds strays as a stand-in (rule T1).
         let was_joining = |node: NodeId| self.is_serving(node) && self.recalled().all(|counted| counted != node);
@@ -234,10 +240,11 @@ impl Layout {
         let removed = empty_slots.fold(self.moving.unwrap_or_default().removed, u8::max);
         (next.old, next.moving) = (None, Some(MovingChunks { removed }));
         for slots in next.codes.iter_mut().flat_map(|codes| codes.slots.values_mut()) {
-            slots.follow(&self.lists);
+            slots.follow(self.new_lists());
         }
         next.copies
             .extend(self.changing_copies().map(|(bucket, [_, new])| (bucket, new)));
+        next.convert_codes_for_witness();
         next.forget_gone(self);
         next
     }
@@ -282,6 +289,7 @@ impl Layout {
                 self.members.retain(|member| member.id != *node);
                 self.roles.remove(node);
                 self.addresses.remove(node);
+                self.uncovered.remove(node);
             }
         }
     }
@@ -349,6 +357,7 @@ impl Layout {
             LayoutEdit::Code { bucket, choice } => self.choose_code(*bucket, *choice, facts),
             LayoutEdit::RenameHost { .. } => unreachable!("a host is renamed by a change of its own"),
             LayoutEdit::CancelConversion => self.cancel_conversion()?,
+            LayoutEdit::AcceptSingleCopies(absent) => self.accept_single_copies(absent)?,
         }
         Ok(())
     }

@@ -104,7 +104,7 @@ impl Layout {
     }
 
     pub(super) fn check_width(&self, code: Code) -> Result<(), LayoutRefusal> {
-        let serving = self.members.len() - self.roles.len();
+        let serving = self.serving().filter(|member| !member.is_witness).count();
         if serving < usize::from(code.width()) {
             return Err(LayoutRefusal::TooFewMembers { code, serving });
         }
@@ -133,6 +133,7 @@ impl Layout {
     /// Validates a new layout's erasure codes, and pins those of buckets whose N changes. Runs after all edits.
     pub(super) fn finish_codes(&mut self, before: &Self, facts: &CodeFacts) -> Result<(), LayoutRefusal> {
         let Some(codes) = &self.codes else { return Ok(()) };
+        self.refuse_codes_beside_witness()?;
         for scope in codes.recodings.keys() {
             let code = self
                 .target_of(*scope)
@@ -176,13 +177,12 @@ impl Layout {
     }
 
     /// Refuses a drain that leaves a slot empty, because the member could never hand over its fragments (rule E6).
+    /// A member that becomes a witness gives up its slots in the same way.
     fn check_drains(&self, before: &Self) -> Result<(), LayoutRefusal> {
-        let drains = self
-            .with_role(MemberRole::Leaving)
-            .into_iter()
-            .any(|node| before.is_serving(node));
+        let mut emptied = self.with_role(MemberRole::Leaving).into_iter().chain(self.witness);
+        let drains = emptied.any(|node| before.is_serving(node) && !before.is_witness(node));
         let widest = self.needed_codes().into_iter().max_by_key(|code| code.width());
-        let left = self.serving().count();
+        let left = self.serving().filter(|member| !member.is_witness).count();
         match widest.filter(|code| drains && left < usize::from(code.width())) {
             Some(code) => Err(LayoutRefusal::DrainBelowCode { code, left }),
             None => Ok(()),

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::layout::slots::Slots;
-use crate::layout::{Layout, LayoutRefusal, LayoutStamp, N_DEFAULT};
+use crate::layout::{Layout, LayoutRefusal, LayoutStamp, N_DEFAULT, WitnessMisfit};
 use crate::types::bucket::Copies;
 use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, Partition, SYSTEM_BUCKET};
@@ -149,7 +149,7 @@ impl Layout {
     ///
     /// # Errors
     ///
-    /// If the code needs more members, or more than three copies of the records.
+    /// If the code needs more members or more than three copies of the records, or if there is a witness.
     ///
     /// # Panics
     ///
@@ -158,9 +158,12 @@ impl Layout {
         assert_eq!(self.stamp, LayoutStamp::FOUNDING, "later layouts must convert");
         self.check_width(code)?;
         self.check_default(code)?;
+        if self.witness.is_some() {
+            return Err(WitnessMisfit::Code.into());
+        }
         self.codes = Some(Codes {
             targets: [(None, CodeChoice::Code(code))].into(),
-            slots: [(code, Slots::by_rank(code, &self.lists))].into(),
+            slots: [(code, Slots::by_rank(code, self.new_lists()))].into(),
             ..Codes::default()
         });
         Ok(self)

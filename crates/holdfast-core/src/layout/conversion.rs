@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::layout::codes::{CodeChoice, Codes, Recoding, Scope};
+use crate::layout::homes::Lists;
 use crate::layout::slots::Slots;
 use crate::layout::{Layout, LayoutRefusal, N_DEFAULT};
 use crate::types::bucket::Copies;
@@ -127,11 +128,11 @@ impl Codes {
     }
 
     /// Switches all buckets to their target codes in the partitions of the present conversion step.
-    fn convert_step(&mut self, lists: &[Vec<NodeId>]) {
+    fn convert_step(&mut self, lists: Lists<'_>) {
         let Some(step) = &self.step else { return };
         for (scope, recoding) in &mut self.recodings {
             let target = self.targets.get(scope).copied().unwrap_or(Self::unset(*scope));
-            recoding.assign(step, target, lists.len());
+            recoding.assign(step, target, lists.partition_count());
             if let Some(code) = target.code() {
                 self.slots.entry(code).or_insert_with(|| Slots::by_rank(code, lists));
             }
@@ -210,7 +211,7 @@ impl Layout {
     pub(super) fn target_of(&self, scope: Scope) -> Option<Code> {
         self.target_code(Copies {
             bucket: scope,
-            n: N_DEFAULT,
+            ..N_DEFAULT.into()
         })
     }
 
@@ -248,7 +249,7 @@ impl Layout {
             let run = pending[start..].iter().take_while(|is_pending| **is_pending);
             start..start + run.take(partitions_count.max(1)).count()
         });
-        codes.convert_step(&self.lists);
+        codes.convert_step(Lists::new(&self.lists, self.witness));
     }
 
     /// Applies new target codes at once to the partitions that are being converted. Otherwise a conversion that is
@@ -256,7 +257,7 @@ impl Layout {
     pub(super) fn retarget_step(&mut self) {
         let may_convert = !self.is_joint() && self.too_wide_target().is_none();
         if let Some(codes) = self.codes.as_mut().filter(|_| may_convert) {
-            codes.convert_step(&self.lists);
+            codes.convert_step(Lists::new(&self.lists, self.witness));
         }
     }
 

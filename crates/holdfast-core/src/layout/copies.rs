@@ -68,7 +68,7 @@ impl Layout {
     /// A bucket's old and new N, which differ only in a joint layout.
     #[must_use]
     pub fn n_of(&self, copies: impl Into<Copies>) -> [u8; 2] {
-        let Copies { bucket, n } = copies.into();
+        let Copies { bucket, n, .. } = copies.into();
         match bucket.map(|bucket| self.stored_n(bucket)) {
             Some(Some(stored)) => stored,
             Some(None) if n == N_DEFAULT && bucket != Some(SYSTEM_BUCKET) => self.default_n(),
@@ -114,7 +114,7 @@ impl Layout {
 
     /// Whether a bucket follows the cluster's default N, raised or not.
     #[must_use]
-    pub fn follows_default(&self, Copies { bucket, n }: Copies) -> bool {
+    pub fn follows_default(&self, Copies { bucket, n, .. }: Copies) -> bool {
         let has_no_entry = |id| id == DEFAULT_BUCKET || id != SYSTEM_BUCKET && self.stored_n(id).is_none();
         n == N_DEFAULT && bucket.is_some_and(has_no_entry)
     }
@@ -126,17 +126,19 @@ impl Layout {
 
     /// The N by which the homes of uncoded chunks are looked up. A chunk never changes, so it needs no majority, and
     /// W copies survive what a raised default promises. A bucket that leaves the default for a lower N does not
-    /// get five copies on the way.
+    /// get five copies on the way. Beside a witness, a chunk has two copies at most (rule W2).
     #[must_use]
     pub fn chunk_copies(&self, copies: Copies) -> Copies {
         let has_followed = copies.n == N_DEFAULT && copies.bucket.is_some_and(|id| !self.copies.contains_key(&id));
         let keeps_three = || self.follows_default(copies) || has_followed && self.n_of(copies)[1] <= N_DEFAULT;
-        if self.has_raised_default() && keeps_three() {
+        let copies = if self.has_raised_default() && keeps_three() {
             let [old, new] = self.default_n();
             majority_of(old.max(new)).into()
         } else {
             copies
-        }
+        };
+        let of_chunks = self.has_witness();
+        Copies { of_chunks, ..copies }
     }
 
     /// The most hosts that a quorum with stand-ins is required to span (rule K6). Three of five homes may lie on three

@@ -26,5 +26,7 @@ pub enum DutyObstacle {
     /// The member that is to be replaced has another host or zone than the new disk.
     PredecessorElsewhere,
     PredecessorLarger,
+    /// The member that is to be replaced is the witness, which only an operator turns into a full member (rule W5).
+    PredecessorIsWitness,
     Refused(LayoutRefusal),
 }

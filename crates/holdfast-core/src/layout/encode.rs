@@ -1,7 +1,8 @@
 //! Encodes a layout: its members, and a digest of the preference lists (rules L1, L8).
 //!
 //! The digest is in format 1, for the founding layout. Later layouts store their lists instead (`stored_lists.rs`).
-//! Erasure codes follow at the end, in formats that older programs refuse (`stored_codes.rs`).
+//! Erasure codes follow at the end, in formats that older programs refuse (`stored_codes.rs`). Witnesses and the
+//! settings of zones come first, in such formats too (`stored_witness.rs`, `zones.rs`).
 //!
 //! The founding lists are not written, because they follow from the members. But a program that
 //! computed other lists would store and acknowledge writes in the wrong places. So the bytes name
@@ -34,6 +35,7 @@ use alloc::vec::Vec;
 use crate::layout::LayoutStamp;
 use crate::layout::ZoneSettings;
 use crate::layout::stored_codes::{read_code, write_choice};
+use crate::layout::stored_witness::WitnessFields;
 use crate::layout::{Layout, Member, optimise};
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::ids::NodeId;
@@ -51,6 +53,8 @@ const STORED_CODES_VERSION: u8 = 5;
 const RAISED_DEFAULT_VERSION: u8 = 6;
 /// The format version that puts the settings of zones before a layout of another version. It needs format level 8.
 const ZONES_VERSION: u8 = 7;
+/// The format version that puts the witnesses before a layout of any other version. It needs format level 8.
+const WITNESS_VERSION: u8 = 8;
 
 /// The limit for log₂ of the number of partitions, because partition numbers have 16 bits.
 pub const PARTITION_BITS_MAX: u8 = 16;
@@ -97,12 +101,18 @@ impl Layout {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut to = Encoder::with_capacity(64 * (self.members.len() + 1));
+        if self.names_witness() {
+            to.u8(WITNESS_VERSION);
+            WitnessFields::of(self).write(&mut to);
+        }
         if self.settings.zones != ZoneSettings::default() {
             to.u8(ZONES_VERSION);
             self.settings.zones.write(&mut to);
         }
         let is_founding = self.stamp == LayoutStamp::FOUNDING;
-        to.raw(match (is_founding, self.has_codes(), self.settings.members_are_disks) {
+        // A founding layout with a witness has no code to store.
+        let stores_codes = self.has_codes() && !(is_founding && self.has_witness());
+        to.raw(match (is_founding, stores_codes, self.settings.members_are_disks) {
             (true, false, false) => &[FORMAT_VERSION, optimise::VERSION],
             (true, false, true) => &[DISKS_VERSION, optimise::VERSION],
             (true, true, _) if self.has_raised_default() => &[RAISED_DEFAULT_VERSION, optimise::VERSION],
@@ -116,7 +126,7 @@ impl Layout {
         write_members(&mut to, &self.members);
         if is_founding {
             to.raw(&self.lists_digest());
-            if self.has_codes() {
+            if stores_codes {
                 to.flag(self.settings.members_are_disks);
                 write_choice(&mut to, self.default_code().into());
             }
@@ -134,7 +144,11 @@ impl Layout {
     /// When the bytes are not a layout, or when this program computes other lists than the founder did.
     pub fn decode(bytes: &[u8]) -> Result<Self, LayoutDecodeError> {
         let mut from = Decoder::over_slice(bytes);
-        let (zones, version) = match from.u8()? {
+        let (witness, version) = match from.u8()? {
+            WITNESS_VERSION => (WitnessFields::read(&mut from)?, from.u8()?),
+            version => (WitnessFields::default(), version),
+        };
+        let (zones, version) = match version {
             ZONES_VERSION => (ZoneSettings::read(&mut from)?, from.u8()?),
             version => (ZoneSettings::default(), version),
         };
@@ -166,12 +180,14 @@ impl Layout {
         }
         if !is_founding {
             layout.read_stored_lists(&mut from)?;
+            witness.apply_to(&mut layout)?;
             if version == STORED_CODES_VERSION {
                 layout.codes = Some(layout.read_codes(&mut from)?);
             }
             from.finish()?;
             return Ok(layout);
         }
+        witness.apply_to(&mut layout)?;
         layout.read_founding(&mut from, version)
     }
 
@@ -251,6 +267,7 @@ pub(super) fn read_members(from: &mut Decoder<'_>) -> Result<Vec<Member>, Layout
             zone: from.str("zone of a member", PLACE_NAME_BYTES_MAX)?,
             host: from.str("host of a member", PLACE_NAME_BYTES_MAX)?,
             capacity_bytes: from.u64()?,
+            is_witness: false,
         };
         if members.last().is_some_and(|last| last.id >= member.id) {
             return Err(DecodeError::NotCanonical {
@@ -293,6 +310,7 @@ mod tests {
             zone: ["a", "b"][id as usize % 2].to_string(),
             host: format!("h{id}"),
             capacity_bytes: 1_000 + id,
+            is_witness: false,
         };
         (1..=count).map(member).collect()
     }

@@ -4,20 +4,62 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::layout::{Layout, MemberRole};
+use crate::layout::{COPIES_BESIDE_WITNESS, Layout, MemberRole};
 use crate::types::bucket::Copies;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::quorum::{Tally, Vote, majority};
 
 /// The N of the registry, which means all members. Members that serve no data hold it too, but count in no quorum.
+/// Beside a witness, only the three homes of the first partition count (rule W4).
 pub const N_ALL: u8 = u8::MAX;
 
-fn first_places(lists: &[Vec<NodeId>], partition: Partition, n: u8) -> &[NodeId] {
-    let list = &lists[usize::from(partition.0) % lists.len()];
-    &list[..usize::from(n.max(1)).min(list.len())]
+/// The preference lists of the old or the new homes.
+#[derive(Clone, Copy)]
+pub(super) struct Lists<'a> {
+    lists: &'a [Vec<NodeId>],
+    witness: Option<NodeId>,
+}
+
+impl<'a> Lists<'a> {
+    pub(super) const fn new(lists: &'a [Vec<NodeId>], witness: Option<NodeId>) -> Self {
+        Self { lists, witness }
+    }
+
+    pub(super) const fn partition_count(self) -> usize {
+        self.lists.len()
+    }
+
+    /// All serving members, in the order of a partition's list.
+    pub(super) fn of(self, partition: Partition) -> &'a [NodeId] {
+        &self.lists[usize::from(partition.0) % self.lists.len()]
+    }
+
+    /// The first `n` members of a list. The homes of a record end with a witness, and those of a chunk before it.
+    fn homes(self, partition: Partition, n: u8, of_chunks: bool) -> &'a [NodeId] {
+        let list = match self.witness {
+            None => self.of(partition),
+            Some(_) if n == N_ALL => &self.of(Partition(0))[..=COPIES_BESIDE_WITNESS],
+            Some(_) => &self.of(partition)[..COPIES_BESIDE_WITNESS + usize::from(!of_chunks)],
+        };
+        &list[..usize::from(n.max(1)).min(list.len())]
+    }
+
+    /// The first `width` members of a list that can hold a fragment (rule E2). A witness cannot.
+    pub(super) fn slot_holders(self, partition: Partition, width: usize) -> impl Iterator<Item = NodeId> + use<'a> {
+        let members = self.of(partition).iter().copied();
+        members.filter(move |node| Some(*node) != self.witness).take(width)
+    }
 }
 
 impl Layout {
+    pub(super) fn new_lists(&self) -> Lists<'_> {
+        Lists::new(&self.lists, self.witness)
+    }
+
+    pub(super) fn old_lists(&self) -> Lists<'_> {
+        (self.old.as_ref()).map_or_else(|| self.new_lists(), |old| Lists::new(&old.lists, old.witness))
+    }
+
     /// How many homes a key has in a bucket with this `n`, once the layout is settled (rule B2).
     #[must_use]
     pub fn homes_count(&self, n: impl Into<Copies>) -> usize {
@@ -26,29 +68,35 @@ impl Layout {
 
     /// The preference list of a partition: all members, best first.
     pub fn preference_list(&self, partition: Partition) -> impl Iterator<Item = NodeId> + '_ {
-        let serving = &self.lists[usize::from(partition.0) % self.lists.len()];
-        serving.iter().chain(self.roles.keys()).copied()
+        self.new_lists().of(partition).iter().chain(self.roles.keys()).copied()
     }
 
     /// The homes that a partition has once the layout is settled.
     #[must_use]
     pub fn new_homes(&self, partition: Partition, n: impl Into<Copies>) -> &[NodeId] {
-        first_places(&self.lists, partition, self.n_of(n)[1])
+        let n: Copies = n.into();
+        self.new_lists().homes(partition, self.n_of(n)[1], n.of_chunks)
     }
 
     /// The homes that hold the writes acknowledged under earlier layouts. In a settled layout, these are all homes.
     pub fn old_homes(&self, partition: Partition, n: impl Into<Copies>) -> impl Iterator<Item = NodeId> {
         let homes = self.old_list(partition, n).iter().copied();
-        homes.filter(|home| !(self.gives_up() && self.role(*home) == Some(MemberRole::Gone)))
+        homes.filter(|home| !self.is_given_up(*home))
+    }
+
+    fn is_given_up(&self, node: NodeId) -> bool {
+        self.gives_up() && self.role(node) == Some(MemberRole::Gone)
     }
 
     /// A partition's old homes, including removed ones that the operator has given up.
     pub(crate) fn old_list(&self, partition: Partition, n: impl Into<Copies>) -> &[NodeId] {
-        first_places(
-            self.old.as_ref().map_or(&self.lists, |old| &old.lists),
-            partition,
-            self.n_of(n)[0],
-        )
+        let n: Copies = n.into();
+        self.old_lists().homes(partition, self.n_of(n)[0], n.of_chunks)
+    }
+
+    /// The members that served in the last settled layout.
+    pub(crate) fn old_serving(&self) -> &[NodeId] {
+        self.old_lists().of(Partition(0))
     }
 
     /// All nodes that store the keys of a partition in a bucket with this `n`, the old homes first.
@@ -60,9 +108,13 @@ impl Layout {
         } else {
             &[]
         };
-        let others = self.roles.keys().filter(move |_| n.n == N_ALL);
-        let further = new.iter().chain(others).filter(|node| !old.contains(node));
-        self.old_homes(partition, n).chain(further.copied())
+        let members = if n.n == N_ALL { &self.members[..] } else { &[] };
+        let others = members
+            .iter()
+            .map(|member| member.id)
+            .filter(|node| !new.contains(node));
+        let further = new.iter().copied().chain(others).filter(|node| !old.contains(node));
+        self.old_homes(partition, n).chain(further)
     }
 
     /// Whether a node is a home of a partition in a bucket with this `n`.
@@ -79,15 +131,30 @@ impl Layout {
     }
 
     /// The members that choose the next layout (rule L2). In a joint layout the old members vote, so that they can
-    /// cancel a change whose new members have died.
+    /// cancel a change whose new members have died. If a forced layout has given up the witness and both other voters,
+    /// the remaining members vote, because they hold the registry, too.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
-        (self.old_homes(Partition(0), N_ALL)).filter(|node| !self.taken_over_from().contains(node))
+        let voters = self.old_list(Partition(0), N_ALL);
+        let are_given_up = voters.iter().all(|voter| self.is_given_up(*voter));
+        self.remaining(if are_given_up { self.old_serving() } else { voters })
+    }
+
+    /// The members that served in the last settled layout, and were not given up. Without a witness they are the
+    /// voters.
+    pub fn old_members(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.remaining(self.old_serving())
+    }
+
+    /// The given members without those that were given up, or taken over from.
+    fn remaining<'a>(&'a self, members: &'a [NodeId]) -> impl Iterator<Item = NodeId> + 'a {
+        let members = members.iter().copied();
+        members.filter(|node| !self.is_given_up(*node) && !self.taken_over_from().contains(node))
     }
 
     /// The only old home, while a cluster grows from a single node.
     #[must_use]
     pub fn sole_old_home(&self) -> Option<NodeId> {
-        match self.old_list(Partition(0), N_ALL) {
+        match self.old_serving() {
             [only] if self.is_joint() => Some(*only),
             _ => None,
         }

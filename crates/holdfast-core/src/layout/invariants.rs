@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeSet;
 
-use crate::layout::{Layout, N_ALL};
+use crate::layout::Layout;
 use crate::types::ids::Partition;
 
 impl Layout {
@@ -20,14 +20,13 @@ impl Layout {
         );
         let serving = BTreeSet::from_iter(self.serving().map(|member| member.id));
         for partition in self.partitions() {
-            let (old, new) = (self.old_list(partition, N_ALL), self.new_homes(partition, N_ALL));
+            let (old, new) = (self.old_lists().of(partition), self.new_lists().of(partition));
             debug_assert!(
                 new.iter().all(|home| serving.contains(home)) && BTreeSet::from_iter(new).len() == serving.len(),
                 "rule L1: a preference list names each serving member once"
             );
             debug_assert!(
-                old == before.old_list(partition, N_ALL)
-                    || !self.is_joint() && old == before.new_homes(partition, N_ALL),
+                old == before.old_lists().of(partition) || !self.is_joint() && old == before.new_lists().of(partition),
                 "rule L3: homes change only when a joint layout settles"
             );
             self.assert_codes_follow(before, partition);
@@ -36,9 +35,9 @@ impl Layout {
 
     fn assert_codes_follow(&self, before: &Self, partition: Partition) {
         for code in self.codes_in_use() {
-            let (slots, first) = (self.slots(partition, code), self.old_list(partition, code.width()));
+            let (slots, first) = (self.slots(partition, code), self.old_slot_holders(partition, code));
             debug_assert!(
-                BTreeSet::from_iter(slots.iter().flatten()) == BTreeSet::from_iter(first),
+                BTreeSet::from_iter(slots.iter().flatten()) == BTreeSet::from_iter(&first),
                 "rule E2: the first k + m members hold the slots"
             );
             let keeps_code = [before, self]

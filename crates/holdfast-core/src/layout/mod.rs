@@ -21,7 +21,9 @@ mod slots;
 mod spares;
 mod stored_codes;
 mod stored_lists;
+mod stored_witness;
 mod survival;
+mod witness;
 mod zones;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -43,6 +45,8 @@ use crate::layout::lineage::Lineage;
 pub use crate::layout::lineage::have_forked;
 pub use crate::layout::slots::Slots;
 pub use crate::layout::survival::Survival;
+pub use crate::layout::witness::{COPIES_BESIDE_WITNESS, WitnessMisfit};
+use crate::layout::witness::{lists_with_witness, witness_among};
 use crate::types::ids::{BucketId, NodeId, Partition};
 pub use zones::ZoneSettings;
 
@@ -59,6 +63,8 @@ pub struct Member {
     pub host: String,
     /// The bytes that the member offers. Its share of the partitions is proportional to its capacity.
     pub capacity_bytes: u64,
+    /// Whether the member holds all records and votes, but no share of the chunks (rule W1).
+    pub is_witness: bool,
 }
 
 /// What a member does for the cluster. The discriminants are part of the stored format.
@@ -155,6 +161,10 @@ pub struct Layout {
     settings: LayoutSettings,
     /// For each partition, all serving members, best first.
     lists: Vec<Vec<NodeId>>,
+    /// The witness among the serving members. It follows from them, and is cached because every request asks for it.
+    witness: Option<NodeId>,
+    /// See [`Layout::uncovered_members`].
+    uncovered: BTreeSet<NodeId>,
     /// The N of the buckets whose N was changed, and of the default, as of the last settled layout.
     copies: BTreeMap<BucketId, u8>,
     /// The old homes of a joint layout, or `None` if the layout is settled.
@@ -178,6 +188,7 @@ struct MovingChunks {
 struct OldHomes {
     members: Vec<Member>,
     lists: Vec<Vec<NodeId>>,
+    witness: Option<NodeId>,
     /// The old and the new N of the buckets whose N is changing.
     changing_copies: BTreeMap<BucketId, [u8; 2]>,
     /// Whether the operator has given up the removed homes, so that the remaining homes count as all (rule G4).
@@ -192,8 +203,8 @@ impl Layout {
     ///
     /// # Panics
     ///
-    /// Without members, with two of the same id, or with more than 65,535. The founder checks this
-    /// before.
+    /// Without members, with two of the same id, with more than 65,535, or with a [`WitnessMisfit`]. The founder
+    /// checks this before.
     #[must_use]
     pub fn new(mut members: Vec<Member>, partition_bits: u8) -> Self {
         members.sort_by_key(|member| member.id);
@@ -203,6 +214,7 @@ impl Layout {
             members.windows(2).all(|pair| pair[0].id != pair[1].id),
             "two members with the same id"
         );
+        assert_eq!(WitnessMisfit::of(&members), None, "rule W1");
         let mut layout = Self::without_lists(LayoutStamp::FOUNDING, members, partition_bits);
         layout.compute_lists();
         layout
@@ -230,6 +242,8 @@ impl Layout {
             addresses: BTreeMap::new(),
             settings: LayoutSettings::default(),
             lists: Vec::new(),
+            witness: None,
+            uncovered: BTreeSet::new(),
             copies: BTreeMap::new(),
             old: None,
             moving: None,
@@ -238,16 +252,15 @@ impl Layout {
         }
     }
 
+    /// Computes the lists of a founding layout from its members.
     fn compute_lists(&mut self) {
-        let ids = |list: Vec<u16>| {
-            list.into_iter()
-                .map(|index| self.members[usize::from(index)].id)
-                .collect()
-        };
-        self.lists = optimise::preference_lists(&self.members, self.partition_bits)
-            .into_iter()
-            .map(ids)
-            .collect();
+        self.lists = lists_with_witness(&self.members, |members| {
+            let ids = |list: Vec<u16>| list.into_iter().map(|index| members[usize::from(index)].id).collect();
+            let lists = optimise::preference_lists(members, self.partition_bits);
+            lists.into_iter().map(ids).collect()
+        });
+        self.witness = witness_among(&self.members);
+        self.codes = self.witness.map(|_| Codes::default());
     }
 
     #[must_use]
@@ -368,7 +381,7 @@ impl Layout {
     pub fn chunk_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
         let leaving = self.roles.iter().filter(|(_, role)| **role == MemberRole::Leaving);
         let former = leaving.map(|(node, _)| *node).filter(|node| !self.was_serving(*node));
-        (self.old_list(Partition(0), N_ALL).iter().copied().chain(former)).chain(self.recalled())
+        (self.old_serving().iter().copied().chain(former)).chain(self.recalled())
     }
 
     /// The draining members that an operator has added again in this joint layout (rule L5).
@@ -408,12 +421,14 @@ impl Layout {
         self.old.as_ref().is_some_and(|old| old.gives_up)
     }
 
-    /// Whether this layout is the direct successor of `before`, and every key has the same homes in both.
+    /// Whether this layout is the direct successor of `before`, and needs no handover: every key has the same homes in
+    /// both, and no uncovered member has returned (rule W3).
     pub(crate) fn keeps_homes_of(&self, before: &Self) -> bool {
         (self.era(), self.epoch()) == (before.era(), before.epoch() + 1)
             && !self.is_joint()
             && !before.is_joint()
             && self.lists == before.lists
+            && self.uncovered.is_superset(&before.uncovered)
     }
 }
 
@@ -429,6 +444,7 @@ mod tests {
             zone: String::new(),
             host: host.into(),
             capacity_bytes: 1,
+            is_witness: false,
         };
         let mut layout = Layout::new((1..).zip(["a", "b", "b", "b"]).map(member).collect(), 2);
         layout.roles = [(NodeId(3), MemberRole::Leaving), (NodeId(4), MemberRole::Spare)].into();

@@ -16,9 +16,10 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crate::layout::Member;
 use crate::layout::optimise::deal::RANKS_MAX;
 use crate::layout::optimise::preference_lists;
+use crate::layout::witness::{lists_with_witness, witness_among};
+use crate::layout::{COPIES_BESIDE_WITNESS, Member};
 use crate::types::ids::NodeId;
 use crate::types::random::SeededRandom;
 
@@ -36,11 +37,17 @@ const FURTHER_COPY: u32 = 3;
 /// `old` has the lists so far, and may name other nodes. `members` must be sorted by id, and must not be empty.
 #[must_use]
 pub fn rebalance(old: &[Vec<NodeId>], members: &[Member]) -> Vec<Vec<NodeId>> {
+    let usual_n = witness_among(members).map_or(USUAL_N, |_| COPIES_BESIDE_WITNESS);
+    lists_with_witness(members, |members| rebalance_for(usual_n, old, members))
+}
+
+/// Computes the new lists so that the fewest partitions get other homes for `usual_n`.
+fn rebalance_for(usual_n: usize, old: &[Vec<NodeId>], members: &[Member]) -> Vec<Vec<NodeId>> {
     let founded = preference_lists(members, old.len().next_power_of_two().ilog2() as u8);
     let founded = &founded[..old.len()];
     let mut plan = Plan::new(old, members);
     let working = plan.sites.iter().filter(|site| !site.is_idle).count();
-    let usual = USUAL_N.min(working);
+    let usual = usual_n.min(working);
     plan.balance(usual, 0..working, founded);
     for n in 1..usual {
         plan.balance(n, n - 1..usual, founded);
@@ -330,6 +337,7 @@ mod tests {
             zone: format!("z{zone}"),
             host: format!("h{zone}-{host}"),
             capacity_bytes: u64::from(capacity) << 40,
+            is_witness: false,
         }
     }
 

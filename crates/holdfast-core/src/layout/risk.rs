@@ -36,7 +36,11 @@ impl Layout {
         if self.cover(&lost, quorums, facts.planted).is_some() {
             return Vec::new();
         }
-        let incomplete = Vec::from_iter(facts.refilling.iter().chain(&facts.damaged).copied());
+        let mut incomplete = Vec::from_iter(facts.refilling.iter().chain(&facts.damaged).copied());
+        // Uncovered members lack the single copies, so any other member may hold the only one (rule W3).
+        if gone.iter().any(|node| !self.uncovered.contains(node)) {
+            incomplete.extend(&self.uncovered);
+        }
         let loses_copies = self.loses_copies(gone, &incomplete, quorums);
         let steady = self
             .codes

@@ -8,7 +8,8 @@
 
 use alloc::vec::Vec;
 
-use crate::layout::{Layout, N_ALL};
+use crate::layout::Layout;
+use crate::layout::homes::Lists;
 use crate::types::erasure::Code;
 use crate::types::ids::{NodeId, Partition};
 
@@ -22,21 +23,18 @@ pub struct Slots {
 
 impl Slots {
     /// The slots of a newly used code: fragment i lies on the member of rank i in the preference list.
-    pub(super) fn by_rank(code: Code, lists: &[Vec<NodeId>]) -> Self {
+    pub(super) fn by_rank(code: Code, lists: Lists<'_>) -> Self {
         let width = usize::from(code.width());
-        let homes = lists
-            .iter()
-            .flat_map(|list| (0..width).map(|rank| list.get(rank).copied()));
-        Self {
-            width,
-            homes: homes.collect(),
-        }
+        let homes = alloc::vec![None; width * lists.partition_count()];
+        let mut slots = Self { width, homes };
+        slots.follow(lists);
+        slots
     }
 
     /// Gives the vacated slots to the newcomers among the first k + m members of each preference list.
-    pub(super) fn follow(&mut self, lists: &[Vec<NodeId>]) {
-        for (slots, list) in self.homes.chunks_mut(self.width).zip(lists) {
-            let first = &list[..self.width.min(list.len())];
+    pub(super) fn follow(&mut self, lists: Lists<'_>) {
+        for (slots, partition) in self.homes.chunks_mut(self.width).zip((0..=u16::MAX).map(Partition)) {
+            let first = Vec::from_iter(lists.slot_holders(partition, self.width));
             let newcomers: Vec<NodeId> = first
                 .iter()
                 .copied()
@@ -82,9 +80,9 @@ impl Layout {
     #[must_use]
     pub fn planned_slots(&self, code: Code) -> Slots {
         let Some(mut slots) = self.stored_slots(code).cloned() else {
-            return Slots::by_rank(code, &self.lists);
+            return Slots::by_rank(code, self.new_lists());
         };
-        slots.follow(&self.lists);
+        slots.follow(self.new_lists());
         slots
     }
 
@@ -101,6 +99,21 @@ impl Layout {
     /// How many slots of a code have no member now. The number is the same in every partition.
     #[must_use]
     pub fn empty_slots_count(&self, code: Code) -> usize {
-        usize::from(code.width()).saturating_sub(self.old_list(Partition(0), N_ALL).len())
+        usize::from(code.width()) - self.old_slot_holders(Partition(0), code).len()
+    }
+
+    /// The members that hold a code's slots in a partition now, in the order of the preference list.
+    pub(super) fn old_slot_holders(&self, partition: Partition, code: Code) -> Vec<NodeId> {
+        self.old_lists().slot_holders(partition, code.width().into()).collect()
+    }
+
+    /// The members that hold a piece of a partition's chunks once the layout is settled: a fragment of `code`, or else
+    /// one of `n` copies.
+    #[must_use]
+    pub fn new_piece_homes(&self, partition: Partition, code: Option<Code>, n: u8) -> Vec<NodeId> {
+        match code {
+            Some(code) => self.new_lists().slot_holders(partition, code.width().into()).collect(),
+            None => self.new_homes(partition, self.chunk_copies(n.into())).to_vec(),
+        }
     }
 }

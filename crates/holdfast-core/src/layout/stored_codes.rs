@@ -3,9 +3,9 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::layout::Layout;
 use crate::layout::codes::{CodeChoice, Codes, Recoding, Scope};
 use crate::layout::slots::Slots;
-use crate::layout::{Layout, N_ALL};
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, SYSTEM_BUCKET};
@@ -98,7 +98,7 @@ impl Layout {
         for (code, slots) in &codes.slots {
             write_choice(to, CodeChoice::Code(*code));
             for partition in self.partitions() {
-                let list = self.old_list(partition, N_ALL);
+                let list = self.old_slot_holders(partition, *code);
                 for home in slots.of(partition) {
                     let rank = list.iter().position(|node| Some(*node) == *home);
                     to.u8(rank.map_or(EMPTY_SLOT, |rank| rank as u8));
@@ -156,7 +156,7 @@ impl Layout {
         let code = read_code(from)?;
         let (width, mut homes) = (usize::from(code.width()), Vec::new());
         for partition in self.partitions() {
-            let (first, ranks) = (self.old_list(partition, code.width()), from.raw(width)?);
+            let (first, ranks) = (self.old_slot_holders(partition, code), from.raw(width)?);
             let filled = ranks.iter().filter(|rank| **rank != EMPTY_SLOT).count();
             if filled != first.len() || !(0..first.len() as u8).all(|rank| ranks.contains(&rank)) {
                 return Err(BAD_SLOTS);

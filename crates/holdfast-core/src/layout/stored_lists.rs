@@ -109,6 +109,7 @@ impl Layout {
             self.old = Some(OldHomes {
                 members,
                 lists,
+                witness: None,
                 changing_copies: read_copies(from)?,
                 gives_up,
                 recalled: (state & LISTS_RECALLED != 0)

@@ -49,19 +49,19 @@ impl Layout {
     /// The losses that a complete stripe of `code` survives in the worst partition, once this layout is settled.
     #[must_use]
     pub fn survival_of(&self, code: Code) -> Survival {
-        self.survival(code.width(), code.k().into())
+        self.survival(|at| self.new_piece_homes(at, Some(code), 0), code.k().into())
     }
 
     /// The losses that at least one of `n` copies survives in the worst partition, once this layout is settled.
     #[must_use]
     pub fn survival_of_copies(&self, n: u8) -> Survival {
-        self.survival(n, 1)
+        self.survival(|at| self.new_piece_homes(at, None, n), 1)
     }
 
-    /// The losses after which `needed` of the first `count` members of every preference list are left.
-    fn survival(&self, count: u8, needed: usize) -> Survival {
+    /// The losses after which `needed` of the homes of every partition are left.
+    fn survival(&self, homes_of: impl Fn(Partition) -> Vec<NodeId>, needed: usize) -> Survival {
         let members = |partition: Partition| -> Vec<&Member> {
-            let homes: &[NodeId] = self.new_homes(partition, count);
+            let homes = homes_of(partition);
             homes.iter().filter_map(|home| self.member(*home)).collect()
         };
         let worst = |site| {
@@ -69,14 +69,14 @@ impl Layout {
             spared.min().unwrap_or(0)
         };
         Survival {
-            members: self.homes_count(count).saturating_sub(needed),
+            members: homes_of(Partition(0)).len().saturating_sub(needed),
             hosts: worst(|member| &member.host),
             zones: worst(|member| &member.zone),
         }
     }
 
     /// Of 2+2, 3+2, 4+2 and 6+2, the code with the most usable capacity that survives the same losses as a bucket's
-    /// copies. `None` if no code does, or if copies give more capacity.
+    /// copies. `None` if no code does, if copies give more capacity, or if a witness serves.
     ///
     /// The code must survive the losses after which the copies still have a majority. If one copy always survives the
     /// loss of a host or a zone, the code must survive that, too. It need not match the last copy: on three hosts, no
@@ -84,7 +84,7 @@ impl Layout {
     #[must_use]
     pub fn auto_code(&self, n: u8, w: u8) -> Option<Code> {
         let (serves, lasts) = (
-            self.survival(n, majority(self.homes_count(n))),
+            self.survival(|at| self.new_homes(at, n).to_vec(), majority(self.homes_count(n))),
             self.survival_of_copies(n),
         );
         let wanted = Survival {
@@ -96,7 +96,8 @@ impl Layout {
             .into_iter()
             .filter_map(|k| Code::new(k, AUTO_PARITY_COUNT));
         let safe = codes.filter(|code| {
-            (w.saturating_sub(1)..n).contains(&code.m())
+            self.witness.is_none()
+                && (w.saturating_sub(1)..n).contains(&code.m())
                 && self.check_width(*code).is_ok()
                 && self.survival_of(*code).covers(wanted)
         });
@@ -114,16 +115,17 @@ impl Layout {
     /// The capacity that stays unused on all members when the first member is full, if chunks have `width` pieces.
     #[must_use]
     pub fn unusable_bytes(&self, width: u8) -> u64 {
-        let capacity: u128 = self.serving().map(|member| u128::from(member.capacity_bytes)).sum();
-        let used = self.room(width, 1) * self.homes_count(width) as u128;
+        let storing = self.serving().filter(|member| !member.is_witness);
+        let capacity: u128 = storing.map(|member| u128::from(member.capacity_bytes)).sum();
+        let used = self.room(width, 1) * self.homes_count(self.chunk_copies(width.into())) as u128;
         capacity.saturating_sub(used).try_into().unwrap_or(u64::MAX)
     }
 
     /// The bytes of objects that fit until the first member is full, if chunks have `width` pieces of a k-th each.
     fn room(&self, width: u8, k: u8) -> u128 {
         let mut pieces: BTreeMap<NodeId, u128> = BTreeMap::new();
-        for home in self.partitions().flat_map(|at| self.new_homes(at, width)) {
-            *pieces.entry(*home).or_default() += 1;
+        for home in self.partitions().flat_map(|at| self.new_piece_homes(at, None, width)) {
+            *pieces.entry(home).or_default() += 1;
         }
         let pieces_of_a_copy = self.partition_count() as u128 * u128::from(k);
         let room_by =

@@ -245,11 +245,11 @@ impl LayoutStep<'_> {
     /// Checks that the members that gain partitions in `next` have disk space for them.
     fn require_room(&self, next: &Layout) -> Result<(), AutopilotObstacle> {
         // How much data has which code is unknown. So we assume all data in each code in turn, and take the worst case.
-        let widths = self.layout().codes_in_use().map(Code::width).chain([N_DEFAULT]);
-        let forms: Vec<(u8, u64)> = widths.map(|width| (width, self.place_bytes(width))).collect();
+        let codes = self.layout().codes_in_use().map(Some).chain([None]);
+        let forms: Vec<(Option<Code>, u64)> = codes.map(|code| (code, self.place_bytes(code))).collect();
         for member in next.serving().map(|member| member.id) {
-            let gained = |width| places(next, member, width).saturating_sub(places(self.layout(), member, width));
-            let gains = forms.iter().map(|(width, bytes)| (gained(*width), *bytes));
+            let gained = |code| places(next, member, code).saturating_sub(places(self.layout(), member, code));
+            let gains = forms.iter().map(|(code, bytes)| (gained(*code), *bytes));
             let incoming = gains
                 .filter(|(count, _)| *count > 0)
                 .map(|(count, bytes)| count.saturating_mul(bytes))
@@ -271,10 +271,10 @@ impl LayoutStep<'_> {
         Ok(())
     }
 
-    /// Estimates the bytes of one of a partition's `width` copies or slots from this node's store. The fallback is the
-    /// gossiped usage of whole file systems, which includes other programs' data and so errs on the safe side.
-    fn place_bytes(&self, width: u8) -> u64 {
-        let per_place = |bytes: u64, node| bytes.checked_div(places(self.layout(), node, width));
+    /// Estimates the bytes of one of a partition's slots of `code`, or of one copy, from this node's store. The
+    /// fallback is the gossiped usage of whole file systems, which includes other programs' data and so errs on the safe side.
+    fn place_bytes(&self, code: Option<Code>) -> u64 {
+        let per_place = |bytes: u64, node| bytes.checked_div(places(self.layout(), node, code));
         let by_file_system = |member: &Member| {
             let facts = self.membership().gossip.facts_of(member.id)?;
             per_place(facts.disk_used_bytes, member.id)
@@ -289,7 +289,7 @@ impl LayoutStep<'_> {
 /// Checks that in `next` every erasure code has a member in each slot, and survives as many failures as before.
 fn require_slots(layout: &Layout, next: &Layout) -> Result<(), AutopilotObstacle> {
     for code in layout.needed_codes() {
-        if next.serving().count() < usize::from(code.width()) {
+        if next.serving().filter(|member| !member.is_witness).count() < usize::from(code.width()) {
             return Err(AutopilotObstacle::EmptySlot { code });
         }
         if !next.survival_of(code).covers(layout.survival_of(code)) {
@@ -309,8 +309,8 @@ fn least_spread(layout: &Layout, n: u8, site: fn(&Member) -> &str) -> usize {
     layout.partitions().map(spread).min().unwrap_or(0)
 }
 
-/// The number of partitions in which a member is among the first `width` of the preference list.
-fn places(layout: &Layout, node: NodeId, width: u8) -> u64 {
-    let is_home = |at: &Partition| layout.new_homes(*at, width).contains(&node);
+/// The number of partitions in which a member holds a fragment of `code`, or else one of the usual copies.
+fn places(layout: &Layout, node: NodeId, code: Option<Code>) -> u64 {
+    let is_home = |at: &Partition| layout.new_piece_homes(*at, code, N_DEFAULT).contains(&node);
     layout.partitions().filter(is_home).count() as u64
 }

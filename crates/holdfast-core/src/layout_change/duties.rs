@@ -132,8 +132,8 @@ fn succession(
     predecessor: NodeId,
 ) -> DutyStep {
     let is_spare = |node| layout.role(node) == Some(MemberRole::Spare);
-    // A disk that replaces a spare stays a spare, so nothing needs to change.
-    let Some(own) = layout.member(me).filter(|_| is_spare(me) && !is_spare(predecessor)) else {
+    // A disk that replaces a spare stays a spare, so nothing needs to change. Only an operator adds a witness.
+    let Some(own) = (layout.member(me)).filter(|own| is_spare(me) && !is_spare(predecessor) && !own.is_witness) else {
         return DutyStep::Done;
     };
     let old = layout.member(predecessor);
@@ -178,6 +178,7 @@ fn obstacle_to_replacing(layout: &Layout, members: &[MemberView], old: &Member, 
         _ if view.maintenance.is_some() => Some(DutyObstacle::PredecessorInMaintenance),
         MemberState::Up | MemberState::Suspect | MemberState::Unheard => Some(DutyObstacle::PredecessorNotDown),
         _ if !layout.is_serving(old.id) => Some(DutyObstacle::PredecessorDraining),
+        _ if old.is_witness => Some(DutyObstacle::PredecessorIsWitness),
         _ if (&old.host, &old.zone) != (&own.host, &own.zone) => Some(DutyObstacle::PredecessorElsewhere),
         // A cleanly stopped disk is replaced too, because it may have been swapped while its machine was off.
         MemberState::Down | MemberState::Stopped => (!has_room).then_some(DutyObstacle::PredecessorLarger),
@@ -202,6 +203,7 @@ mod tests {
             zone: String::new(),
             host: "a".into(),
             capacity_bytes,
+            is_witness: false,
         }
     }
 
@@ -258,6 +260,24 @@ mod tests {
             }
             assert_eq!(step(&edited(&layout, edits), &[]), DutyStep::Done);
         }
+    }
+
+    #[test]
+    fn no_duty_adds_a_witness_or_replaces_one() {
+        let with_witness = |witness: NodeId| {
+            let member = |id: u64| Member {
+                is_witness: id == witness.0,
+                ..disk(id, 1_000)
+            };
+            let founded = Layout::of_disks((1..=OLD.0).map(member).collect(), 4);
+            edited(&founded, vec![LayoutEdit::Join(member(ME.0), String::new())])
+        };
+        let down = [(OLD, MemberState::Down)];
+        assert_eq!(step(&with_witness(ME), &down), DutyStep::Done);
+        assert_eq!(
+            step(&with_witness(OLD), &down),
+            DutyStep::Wait(DutyObstacle::PredecessorIsWitness)
+        );
     }
 
     #[test]

@@ -161,6 +161,9 @@ impl<'a> LayoutStep<'a> {
         {
             return ChooseOp::propose(self, next);
         }
+        if let Some(next) = self.layout().after_return(|node| self.is_up(node)) {
+            return ChooseOp::propose(self, next);
+        }
         if self.layout().is_changing() || self.may_chunks_have_moved() {
             survey::SurveyOp::spawn(self);
         }

@@ -40,6 +40,11 @@ pub(crate) fn plan(
                 return Err(LayoutRefusal::IsDown(new));
             }
             LayoutEdit::Remove(node) if can_vote(&node) => return Err(LayoutRefusal::IsUp(node)),
+            LayoutEdit::AcceptSingleCopies(ref absent) => {
+                if let Some(node) = absent.iter().find(|node| membership.is_up(**node)) {
+                    return Err(LayoutRefusal::IsUp(*node));
+                }
+            }
             _ => {}
         }
     }
@@ -52,8 +57,9 @@ pub(crate) fn plan(
     // Take-overs skip the check of format levels: the survivors were checked, and lost disks run the same program.
     if level > layout.format_level() && !change.is_take_over() {
         // A member that is down must have the format level too, as an older release could not rejoin under the layout.
-        let mut staying =
-            (next.members().iter().map(|member| member.id)).filter(|node| next.role(*node) != Some(MemberRole::Gone));
+        // Gossip cannot know a member that joins by this very change, as the first witness does.
+        let is_staying = |node: &NodeId| layout.role(*node).is_some() && next.role(*node) != Some(MemberRole::Gone);
+        let mut staying = next.members().iter().map(|member| member.id).filter(is_staying);
         if let Some(older) = staying.find(|node| !membership.is_known_to_have(*node, level)) {
             return Err(LayoutRefusal::NeedsUpgrade(older));
         }

@@ -83,7 +83,7 @@ impl SurveyOp {
         };
         // For buckets whose N is changing, any report of complete copying counts: the layout names them to all.
         let has_filled = |node| self.reports.get(&node).is_some_and(|report| report.is_filled);
-        let is_ready = (!layout.sends_chunks_first() || layout.voters().all(has_handed_over))
+        let is_ready = (!layout.sends_chunks_first() || layout.old_members().all(has_handed_over))
             && heard >= majority(layout.voters().count())
             && copies.iter().all(|n| layout.may_settle(*n, |node| is_filled(node, *n)))
             && layout

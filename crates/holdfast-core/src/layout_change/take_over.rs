@@ -112,7 +112,9 @@ impl LayoutStep<'_> {
         let mut members = layout.members().to_vec();
         members.sort_by_key(|member| Reverse(member.capacity_bytes));
         let is_ready = |node| layout.role(node) == Some(MemberRole::Spare) && self.is_up(node);
-        let mut spares = members.iter().filter(|member| is_ready(member.id));
+        let mut spares = members
+            .iter()
+            .filter(|member| is_ready(member.id) && !member.is_witness);
         let lost = members.iter().filter(|old| layout.taken_over_from().contains(&old.id));
         lost.filter_map(|old| Some((old.clone(), spares.find(|new| new.host == old.host)?.clone())))
             .collect()

@@ -31,9 +31,9 @@ pub(crate) fn code_facts(
         facts.has_earlier_release |= !membership.is_known_to_have(node, LEVEL_OF_0_5);
         let has_hints = told.is_some_and(|told| told.hinted != Hinted::of(&[]));
         facts.has_hints |= has_hints;
-        // A non-voter with hints counts as holding strays: a joining member is a stand-in, and keeps its hints if a
-        // cancelled change makes it a spare again.
-        let holds_hints = has_hints && layout.voters().all(|voter| voter != node);
+        // A member with hints that is no old home counts as holding strays: a joining member is a stand-in, and keeps
+        // its hints if a cancelled change makes it a spare again.
+        let holds_hints = has_hints && layout.old_members().all(|old| old != node);
         // A non-spare without known facts may hold strays: after restarts, nobody may remember a dead member's gossip.
         if holds_hints || told.map_or(!layout.is_spare_or_drained_spare(node), |told| told.pieces.holds_strays) {
             facts.stray_holders.insert(node);

@@ -9,8 +9,8 @@ pub(crate) mod code_facts;
 mod half;
 mod levels;
 mod links;
+mod observer;
 pub(crate) mod unresponsive;
-mod witness;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -26,8 +26,8 @@ use crate::wire::effect::Effect;
 use chord_node::ChordNode;
 use half::HalfWatch;
 use links::Links;
+use observer::{HINT_NEWS_US, Observer};
 use unresponsive::UnresponsivePeers;
-use witness::{HINT_NEWS_US, Witness};
 
 /// How long a read that has its quorum waits for members that may hold a newer write, in microseconds (rule Q3).
 pub(crate) const READ_PATIENCE_US: u64 = 2_000_000;
@@ -42,7 +42,7 @@ pub(crate) struct Membership {
     unresponsive: UnresponsivePeers,
     pub(crate) links: Links,
     pub(crate) response_times: ResponseTimes,
-    pub(crate) witness: Witness,
+    pub(crate) observer: Observer,
     pub(crate) half_watch: HalfWatch,
     /// Whether this host has data directories without a running member, from which this node serves reads (rule R6).
     pub(crate) has_read_only_disks: bool,
@@ -60,7 +60,7 @@ impl Membership {
             unresponsive: UnresponsivePeers::default(),
             links: Links::default(),
             response_times: ResponseTimes::default(),
-            witness: Witness::default(),
+            observer: Observer::default(),
             half_watch: HalfWatch::default(),
             has_read_only_disks: false,
         }
@@ -118,7 +118,7 @@ impl Membership {
     /// Whether a member was away, or this node frozen, so recently that gossip may not have reported the hints yet.
     /// After its own start, this node sees all other members return.
     pub(crate) fn has_just_returned(&self, now: Now, node: NodeId) -> bool {
-        self.witness.has_just_returned(now, node) || self.gossip.was_frozen_within(now, HINT_NEWS_US)
+        self.observer.has_just_returned(now, node) || self.gossip.was_frozen_within(now, HINT_NEWS_US)
     }
 
     /// Records that `nodes` have not answered a request sent at `asked_us`. This node itself is left out, because it

@@ -183,13 +183,13 @@ impl NodeDispatch<'_> {
 
     fn member_returned(&mut self, node: NodeId) {
         let io = self.step.io_mut();
-        io.membership.witness.member_returned(io.now, node);
+        io.membership.observer.member_returned(io.now, node);
         self.step.anti_entropy_mut().catch_up_with(node);
     }
 
     /// Notifies every operation in flight that a member is down.
     fn notify_peer_down(&mut self, node: NodeId) {
-        self.step.io_mut().membership.witness.member_left(node);
+        self.step.io_mut().membership.observer.member_left(node);
         for id in self.operations.ids() {
             self.wake(id, OperationEvent::PeerDown(node));
         }

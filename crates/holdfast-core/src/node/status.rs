@@ -122,7 +122,10 @@ impl Node {
     /// Counters of this node's work on the pieces of erasure-coded chunks, and of the problems it knows with them.
     #[must_use]
     pub fn piece_stats(&self) -> PieceStats {
-        self.replica.chunks().pieces().stats()
+        PieceStats {
+            hinted: self.replica.hints().chunk_count,
+            ..self.replica.chunks().pieces().stats()
+        }
     }
 
     /// The actor of this disk.

@@ -144,8 +144,8 @@ impl Evidence<'_> {
     /// because any of them may have been a home when its tombstone was erased.
     fn has_all_answers(&self, is_key_unknown: bool) -> bool {
         let everyone = (self.layout.members().iter().map(|member| member.id)).filter(|_| is_key_unknown);
-        let mut witnesses = self.homes().chain(self.former_homes().iter().copied()).chain(everyone);
-        witnesses.all(|member| !self.is_member(member) || self.answers.contains_key(&member))
+        let mut awaited = self.homes().chain(self.former_homes().iter().copied()).chain(everyone);
+        awaited.all(|member| !self.is_member(member) || self.answers.contains_key(&member))
     }
 
     /// Whether restoring the old record would delete data, or overwrite what may have been changed after the loss.

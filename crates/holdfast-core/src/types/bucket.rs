@@ -124,6 +124,8 @@ pub struct Copies {
     pub bucket: Option<BucketId>,
     /// The N that the bucket's row has, or once had.
     pub n: u8,
+    /// Whether the homes of chunks are looked up, which never include a witness (rule W2).
+    pub of_chunks: bool,
 }
 
 impl Copies {
@@ -132,13 +134,18 @@ impl Copies {
         Self {
             bucket: Some(bucket),
             n,
+            of_chunks: false,
         }
     }
 }
 
 impl From<u8> for Copies {
     fn from(n: u8) -> Self {
-        Self { bucket: None, n }
+        Self {
+            bucket: None,
+            n,
+            of_chunks: false,
+        }
     }
 }
 

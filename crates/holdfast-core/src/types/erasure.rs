@@ -244,6 +244,8 @@ pub struct PieceStats {
     pub strays_dropped: u64,
     /// About how many chunks have a stray on this disk now.
     pub strays: u64,
+    /// How many chunks on this disk have a hint now.
+    pub hinted: u64,
     /// Pieces that belong on this disk now, and that this node could not build or knows to be damaged.
     pub missing: u64,
     /// Rebuilt blocks and new parity that failed their check, and were not used (rule E4).

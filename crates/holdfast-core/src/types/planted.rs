@@ -21,8 +21,8 @@ pub enum Planted {
     RowsNotLoaded,
     /// Bug against Q6: One home and an empty stand-in answer a read, although that home has missed writes.
     OutdatedHomeBelieved,
-    /// Bug against Q6: A read without a quorum of homes answers, although the silent homes have no witness.
-    WitnessesNotNeeded,
+    /// Bug against Q6: A read without a quorum of homes answers, although the silent homes have no observer.
+    ObserversNotNeeded,
     /// Bug against C1: A commit lowers a home's promise to the ballot of that commit.
     PromiseLoweredByCommit,
     /// Bug against G1: The gate looks only for new hints, and ignores those that a member already holds.
@@ -268,6 +268,8 @@ pub enum Planted {
     /// Bug against R2: A store does not notice a missing segment at its start, so the index still lists the lost
     /// pieces.
     MissingSegmentUnnoticed,
+    /// Bug against W3: Beside a witness, a chunk is acknowledged with one copy although no operator has accepted that.
+    SingleCopyUnaccepted,
 
     // The following faults drop or overwrite data, and scripted stories must catch them.
     /// Bug against J2: The sweep checks the deadlines of uploads and chunks against its own clock only.

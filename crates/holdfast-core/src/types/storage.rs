@@ -83,6 +83,13 @@ pub fn default_reserve_bytes(total_bytes: u64) -> u64 {
     RESERVE_BYTES_MIN.max(total_bytes / 100).min(total_bytes / 10)
 }
 
+/// The space that a witness keeps free of chunks, so that records still fit while it stands in for a server (rule W3): a
+/// tenth of the disk, and at least twice the usual reserve.
+#[must_use]
+pub fn witness_reserve_bytes(total_bytes: u64) -> u64 {
+    (total_bytes / 10).max(2 * default_reserve_bytes(total_bytes))
+}
+
 /// The minimum of free space that a store keeps by default, except on small disks.
 pub const RESERVE_BYTES_MIN: u64 = 512 << 20;
 
@@ -300,6 +307,11 @@ pub trait Storage {
 
     /// Whether the free space has fallen to the reserve. A full disk refuses new data, but accepts deletions.
     fn is_full(&self) -> bool;
+
+    /// Whether the disk is full, or has less than [`witness_reserve_bytes`] free. A witness then refuses chunks.
+    fn is_nearly_full(&self) -> bool {
+        self.is_full()
+    }
 
     /// Whether half of the free-space reserve is used up. Then repairs are refused too, as deletions need the rest.
     fn is_exhausted(&self) -> bool {

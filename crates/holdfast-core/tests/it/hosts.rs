@@ -16,6 +16,7 @@ fn disk(id: u64, (host, terabytes): (u64, u64), zones: u64) -> Member {
         zone: format!("z{}", host % zones),
         host: format!("h{host}"),
         capacity_bytes: terabytes << 40,
+        is_witness: false,
     }
 }
 

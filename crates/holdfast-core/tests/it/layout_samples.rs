@@ -25,6 +25,7 @@ fn member(id: u64) -> Member {
         zone: "z".into(),
         host: format!("h{id}"),
         capacity_bytes: 1_000,
+        is_witness: false,
     }
 }
 
@@ -35,6 +36,30 @@ pub fn with_zones() -> Arc<Layout> {
         uplink_bytes_per_s: 0x0e0f_1011,
     };
     Arc::new(Layout::clone(&settled()).with_zone_settings(zones))
+}
+
+/// Layout format 8: witness 4 replaces witness 3 while member 2 is uncovered. That member offers no space, so that no
+/// optimiser has a choice.
+pub fn with_witness() -> Arc<Layout> {
+    let witness = |id| Member {
+        is_witness: true,
+        ..member(id)
+    };
+    let second = Member {
+        capacity_bytes: 0,
+        ..member(2)
+    };
+    let (old, new) = (NodeId(3), NodeId(4));
+    let change = LayoutChange {
+        edits: vec![
+            LayoutEdit::Join(witness(4), "h4:9002".into()),
+            LayoutEdit::AcceptSingleCopies(vec![second.id]),
+            LayoutEdit::Replace { old, new },
+        ],
+        ..LayoutChange::default()
+    };
+    let founded = Layout::new(vec![member(1), second, witness(3)], 0);
+    Arc::new(founded.changed(&change, &QuorumsInUse::new()).expect("a layout"))
 }
 
 /// With two spares.

@@ -115,6 +115,7 @@ pub fn all() -> Vec<(Rewrite, Samples)> {
         ),
         versioned("layout-settled", &layout_samples::settled()),
         versioned("layout-zones", &layout_samples::with_zones()),
+        versioned("layout-witness", &layout_samples::with_witness()),
         versioned("layout-joint", &layout_samples::joint()),
         versioned(
             "layout-vote",

@@ -184,12 +184,12 @@ impl Absence {
 
     /// The absent member has never heard of the body.
     pub(super) fn is_new(&self, state: &AbsenceState, absent: usize) -> bool {
-        let witnesses = if self.has(Fault::OneMemberLooks) {
+        let observers = if self.has(Fault::OneMemberLooks) {
             bit(COLLECTOR)
         } else {
             state.reachable()
         };
         (!self.writes_alone(state) || self.has(Fault::BudgetIgnored))
-            && members_of(witnesses).all(|member| state.members[member].seen_up & bit(absent) == 0)
+            && members_of(observers).all(|member| state.members[member].seen_up & bit(absent) == 0)
     }
 }

@@ -8,6 +8,7 @@ mod lives;
 mod locks;
 mod rounds;
 mod search;
+mod witness;
 
 use holdfast_models::search::{Model, search as check};
 

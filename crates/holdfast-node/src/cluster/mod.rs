@@ -274,8 +274,9 @@ impl ClusterClient {
     }
 
     /// Lets uploads keep their incomplete chunks in this directory while memory is short.
-    pub(crate) fn spill_to(&self, directory: PathBuf) {
-        let _ = self.inner.bodies.spill_area.set(Arc::new(SpillArea::new(directory)));
+    pub(crate) fn spill_to(&self, directory: PathBuf, is_witness: impl Fn() -> bool + Send + Sync + 'static) {
+        let area = SpillArea::new(directory, is_witness);
+        let _ = self.inner.bodies.spill_area.set(Arc::new(area));
     }
 
     #[must_use]

@@ -269,8 +269,9 @@ pub async fn receive(reader: &mut FrameReader, bytes_max: usize) -> Result<JoinM
     JoinMessage::decode(&frame.payload).map_err(ReceiveError::Malformed)
 }
 
-const _: () =
-    assert!(REGISTER_BYTES_MAX > 2 + 4 + PUBLIC_KEY_BYTES_MAX + 4 + SIGNATURE_BYTES_MAX + 6 * (4 + TEXT_BYTES_MAX) + 8);
+const _: () = assert!(
+    REGISTER_BYTES_MAX > 2 + 4 + PUBLIC_KEY_BYTES_MAX + 4 + SIGNATURE_BYTES_MAX + 4 + 6 * (4 + TEXT_BYTES_MAX) + 8
+);
 
 #[cfg(test)]
 mod tests {
@@ -341,6 +342,19 @@ mod tests {
             longer.push(0);
             assert!(JoinMessage::decode(&longer).is_err());
         }
+    }
+
+    #[test]
+    fn a_witness_registers_in_a_format_of_its_own() {
+        let mut witness = examples().swap_remove(3);
+        let JoinMessage::Register { description, .. } = &mut witness else {
+            panic!("the fourth example is a registration");
+        };
+        description.is_witness = true;
+        let (sent, bytes) = (description.clone(), witness.encode());
+        crate::golden::check("join-register-witness", &bytes);
+        let read = JoinMessage::decode(&bytes);
+        assert!(matches!(read, Ok(JoinMessage::Register { description, .. }) if description == sent));
     }
 
     proptest! {

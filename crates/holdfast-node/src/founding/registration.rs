@@ -10,6 +10,9 @@ pub const TEXT_BYTES_MAX: usize = 255;
 pub const PUBLIC_KEY_BYTES_MAX: usize = 256;
 /// The most nodes in a founding. More would need another way to distribute their addresses.
 pub const NODES_MAX: usize = 1024;
+/// These bytes precede the description of a witness. No name has such a length, so a release without witnesses refuses
+/// the description, and cannot take the node for a full member.
+const WITNESS_MARK: [u8; 4] = [0xFF; 4];
 
 /// A node as its operator describes it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -28,6 +31,8 @@ pub struct NodeDescription {
     pub host: String,
     /// How much the node can store. It gets data in proportion to this capacity.
     pub capacity_bytes: u64,
+    /// Whether the node is to be a witness, which has no share of the chunks (rule W1).
+    pub is_witness: bool,
 }
 
 /// A node that registered.
@@ -95,6 +100,9 @@ impl NodeDescription {
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        if self.is_witness {
+            out.extend_from_slice(&WITNESS_MARK);
+        }
         for text in [
             &self.name,
             &self.node_address,
@@ -109,6 +117,8 @@ impl NodeDescription {
     }
 
     pub(super) fn decode(fields: &mut FieldReader<'_>) -> Result<Self, Malformed> {
+        let after_mark = fields.0.strip_prefix(&WITNESS_MARK);
+        fields.0 = after_mark.unwrap_or(fields.0);
         Ok(Self {
             name: fields.text(TEXT_BYTES_MAX)?,
             node_address: fields.text(TEXT_BYTES_MAX)?,
@@ -117,6 +127,7 @@ impl NodeDescription {
             zone: fields.text(TEXT_BYTES_MAX)?,
             host: fields.text(TEXT_BYTES_MAX)?,
             capacity_bytes: fields.u64()?,
+            is_witness: after_mark.is_some(),
         })
     }
 }

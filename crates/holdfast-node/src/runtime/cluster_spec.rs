@@ -2,7 +2,7 @@
 //! Founding sends it to every member, and each member keeps it in `identity/layout`. To the module
 //! `founding` it is opaque. A node that joins later gets the cluster as of that day.
 
-use holdfast_core::layout::{Layout, LayoutDecodeError, Member, PLACE_NAME_BYTES_MAX};
+use holdfast_core::layout::{Layout, LayoutDecodeError, Member, PLACE_NAME_BYTES_MAX, WitnessMisfit};
 use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::codec::{DecodeError, Decoder, Encoder};
 use holdfast_core::types::ids::NodeId;
@@ -45,7 +45,7 @@ impl ClusterSpec {
     /// The cluster that these nodes found.
     ///
     /// Refused when no node could read the layout back: such a cluster would be founded, but never
-    /// start.
+    /// start. Also refused when a witness does not fit the other nodes (rule W1).
     pub fn found(nodes: &[Registration], partition_bits: u8, root: RootKey) -> Result<Self, SettingsError> {
         let members = nodes.iter().map(|node| Member {
             id: node.id,
@@ -53,6 +53,7 @@ impl ClusterSpec {
             zone: node.description.zone.clone(),
             host: node.description.host.clone(),
             capacity_bytes: node.description.capacity_bytes,
+            is_witness: node.description.is_witness,
         });
         let members: Vec<Member> = members.collect();
         if !Layout::is_storable(&members, partition_bits) {
@@ -64,6 +65,9 @@ impl ClusterSpec {
                 ),
                 "found the cluster with fewer nodes and shorter names",
             ));
+        }
+        if let Some(misfit) = WitnessMisfit::of(&members) {
+            return Err(founding_misfit(misfit, &members));
         }
         let layout = Layout::new(members, partition_bits);
         let mut addresses: Vec<MemberAddresses> = nodes
@@ -97,7 +101,8 @@ impl ClusterSpec {
         Self { layout, ..self }
     }
 
-    /// Gives a new cluster the default erasure code and N that `auto` chooses. Below four members there is no code.
+    /// Gives a new cluster the default erasure code and N that `auto` chooses. There is no code below four members,
+    /// or beside a witness.
     #[must_use]
     pub fn coded(self) -> Self {
         let code = self.layout.auto_code(N_DEFAULT, N_DEFAULT / 2 + 1);
@@ -159,6 +164,22 @@ impl ClusterSpec {
             addresses,
             root,
         })
+    }
+}
+
+fn founding_misfit(misfit: WitnessMisfit, members: &[Member]) -> SettingsError {
+    let witnesses = members.iter().filter(|member| member.is_witness);
+    let names = Vec::from_iter(witnesses.map(|member| member.name.as_str())).join(" and ");
+    if misfit == WitnessMisfit::SecondWitness {
+        SettingsError::new(
+            format!("{names} are registered as witnesses, and a cluster has only one"),
+            "start the founder without --witness",
+        )
+    } else {
+        SettingsError::new(
+            format!("the witness {names} needs two other members"),
+            "start the founder with --found or --cluster-of 3 or more",
+        )
     }
 }
 
@@ -241,6 +262,39 @@ mod tests {
             let read = ClusterSpec::decode(&found.of_disks().coded().encode()).expect("read again");
             let default = read.layout.default_code().map(|code| code.to_string());
             assert_eq!((default.as_deref(), read.layout.is_converting()), (code, false));
+        }
+    }
+
+    fn witness(id: u64) -> Registration {
+        let mut witness = node(id, "");
+        witness.description.is_witness = true;
+        witness
+    }
+
+    #[test]
+    fn a_founding_with_a_witness_has_no_code_and_no_raised_default() {
+        let mut nodes: Vec<_> = (1..=12).map(|id| node(id, "")).chain([witness(13)]).collect();
+        for (at, node) in nodes.iter_mut().enumerate() {
+            node.description.host = format!("h{}", at / 6);
+        }
+        let found = ClusterSpec::found(&nodes, 4, root()).expect("founded");
+        let read = ClusterSpec::decode(&found.of_disks().coded().counting_zones().encode()).expect("read again");
+        assert_eq!(read.layout.witness(), Some(NodeId(13)));
+        assert_eq!(
+            (read.layout.default_code(), read.layout.has_raised_default()),
+            (None, false)
+        );
+    }
+
+    #[test]
+    fn a_witness_that_does_not_fit_founds_nothing() {
+        for (nodes, problem) in [
+            (vec![witness(1)], "n1 needs two other members"),
+            (vec![node(1, ""), witness(2)], "n2 needs two other members"),
+            (vec![witness(1), node(2, ""), node(3, ""), witness(4)], "n1 and n4"),
+        ] {
+            let error = ClusterSpec::found(&nodes, 4, root()).expect_err(problem);
+            assert!(error.to_string().contains(problem), "{error}");
         }
     }
 

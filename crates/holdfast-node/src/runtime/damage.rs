@@ -17,9 +17,9 @@ pub fn has_peers(data: &Path, identity: &NodeIdentity) -> Result<bool, StartErro
     has_other_homes(data, identity.node, &cluster.layout)
 }
 
-/// Whether the last known layout has another voter, from which this member can be refilled. Spares and joining members
+/// Whether the last known layout has another home, from which this member can be refilled. Spares and joining members
 /// do not count. `first` is the layout in which this member began.
 pub(super) fn has_other_homes(data: &Path, me: NodeId, first: &Layout) -> Result<bool, StartError> {
     let members = MemberList::load(data, first).map_err(StartError::Identity)?;
-    Ok(members.layout.voters().any(|voter| voter != me))
+    Ok(members.layout.old_members().any(|member| member != me))
 }

@@ -60,6 +60,10 @@ impl Inner {
 }
 
 fn part_held_by(layout: &Layout, node: NodeId, n: Copies, chunks: u32, mut draw: impl FnMut() -> u128) -> PartId {
+    // A witness is a home of no chunk, so the search would use up all its draws for every part (rule W2).
+    if layout.is_witness(node) {
+        return PartId(draw());
+    }
     let holds = |part: PartId, index: u32| {
         let copies = Placement::of_chunk(layout, ChunkId { part, index }, n);
         copies.with_length(CHUNK_BYTES, BLOCK_BYTES).is_home(node)
@@ -95,6 +99,7 @@ mod tests {
             zone: "z".to_owned(),
             host: format!("host-{id}"),
             capacity_bytes: 1 << 40,
+            is_witness: false,
         };
         Layout::new((1..=nodes).map(member).collect(), 10)
     }
@@ -121,6 +126,17 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_witness_does_not_search_for_a_part_id() {
+        let mut members = layout(3).members().to_vec();
+        members[2].is_witness = true;
+        let part = part_held_by(&Layout::new(members, 4), NodeId(3), 3.into(), 2, {
+            let mut only = Some(7);
+            move || only.take().expect("one draw is enough")
+        });
+        assert_eq!(part, PartId(7));
     }
 
     #[test]

@@ -294,7 +294,8 @@ impl RunningNode {
             commit_within_ms,
         };
         let client = ClusterClient::new(inner.clone(), config);
-        client.spill_to(inner.data.clone());
+        let (layouts, me) = (inner.layout.subscribe(), inner.identity.node);
+        client.spill_to(inner.data.clone(), move || layouts.borrow().is_witness(me));
         let _ = inner.client.set(WeakClusterClient::of(&client));
         client.set_second_context_key(inner.keys.keyring().used().second_context_key());
         client

@@ -67,6 +67,14 @@ fn obstacle_text(obstacle: &DutyObstacle, layout: &Layout, me: NodeId, predecess
         DutyObstacle::PredecessorInMaintenance => format!("{old} is in maintenance"),
         DutyObstacle::PredecessorDraining => format!("{old} is being drained"),
         DutyObstacle::PredecessorElsewhere => format!("{old} has another host or zone"),
+        DutyObstacle::PredecessorIsWitness => {
+            let own = shell_word(name_of(layout, me));
+            return format!(
+                "{old} is the witness, and this disk is not one. To make it one, run `holdfast cluster set {own} \
+                 --witness on`, and then `holdfast cluster replace {} {own}`",
+                shell_word(old)
+            );
+        }
         DutyObstacle::PredecessorLarger => format!("{old} is larger than this disk, so its data may not fit"),
     };
     let own = shell_word(name_of(layout, me));

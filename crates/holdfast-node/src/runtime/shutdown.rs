@@ -180,6 +180,7 @@ mod tests {
                 zone: "z".into(),
                 host: "h".into(),
                 capacity_bytes: 1 << 30,
+                is_witness: false,
             };
             let compose = |nodes: &[Registration]| {
                 let (id, secret) = ("ROOT".to_owned(), "secret".to_owned());

@@ -65,8 +65,11 @@ fn share_bytes_per_s(layout: &Layout, node: NodeId) -> Option<f64> {
 
 /// Whether a write's quorum can do without the copy of a chunk that goes to `to`. One copy in another zone usually
 /// completes the quorum, so the other zones take turns to get that one, and the client need not wait for more (rule
-/// Z1).
+/// Z1). Beside a witness, only the copies that the quorum needs are sent (rule W3).
 fn is_spare_copy(layout: &Layout, [from, to]: [NodeId; 2], chunk: ChunkId) -> bool {
+    if layout.has_witness() {
+        return false;
+    }
     let [own, other] = [from, to].map(|node| layout.member(node).map(|member| member.zone.as_str()));
     let zones = layout.serving().map(|member| Some(member.zone.as_str()));
     let others = BTreeSet::from_iter(zones.filter(|zone| *zone != own));
@@ -115,7 +118,30 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_core::layout::Member;
+    use holdfast_core::types::ids::PartId;
+
     use super::*;
+
+    #[test]
+    fn beside_a_witness_no_copy_for_the_other_server_is_spare() {
+        let spare_copies = |has_witness: bool| {
+            let member = |id: u64| Member {
+                id: NodeId(id),
+                name: id.to_string(),
+                zone: id.to_string(),
+                host: id.to_string(),
+                capacity_bytes: 1,
+                is_witness: has_witness && id == 3,
+            };
+            let layout = Layout::new((1..=3).map(member).collect(), 2);
+            let chunks = (0..10).map(|index| ChunkId { part: PartId(1), index });
+            chunks
+                .filter(|chunk| is_spare_copy(&layout, [NodeId(1), NodeId(2)], *chunk))
+                .count()
+        };
+        assert_eq!([false, true].map(spare_copies), [5, 0]);
+    }
 
     #[test]
     fn retries_do_not_push_the_backlog_beyond_what_an_operation_waits() {

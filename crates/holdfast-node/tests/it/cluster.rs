@@ -59,6 +59,7 @@ pub fn describe(name: &str, address: impl ToString) -> NodeDescription {
         zone: "z".into(),
         host: name.into(),
         capacity_bytes: 1 << 30,
+        is_witness: false,
     }
 }
 

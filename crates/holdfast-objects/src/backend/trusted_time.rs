@@ -26,11 +26,13 @@ impl Backend {
     /// Whether most members are up, and most hosts agree with this node's clock.
     pub(crate) fn is_clock_agreed(&self) -> bool {
         let Some(node) = self.server.node() else { return false };
-        let view = self.server.view();
-        let up = view.members.iter().filter(|member| member.up).count();
+        let (view, layout) = (self.server.view(), node.layout());
+        // Beside a witness only the voters count, or the loss of the server with more disks would stop the jobs (rule W4).
+        let counts = |node| layout.old_witness().is_none() || layout.voters().any(|voter| voter == node);
+        let counted = || view.members.iter().filter(|member| counts(member.id));
         view.clock_off_ms.is_none()
-            && 2 * up > view.members.len()
-            && HostClocks::of(&view, &node.layout()).most_are(|distance_ms| distance_ms <= CLOCK_OFF_MS)
+            && 2 * counted().filter(|member| member.up).count() > counted().count()
+            && HostClocks::of(&view, &layout).most_are(|distance_ms| distance_ms <= CLOCK_OFF_MS)
     }
 
     /// The time in Unix milliseconds, if jobs may delete by it.

@@ -54,14 +54,15 @@ impl Drop for Jobs {
 }
 
 /// Whether rendezvous hashing assigns this work to this node. A machine that runs on only half of its disks gets none:
-/// it could not record its progress, and might send outdated objects to a replica (rule T5).
+/// it could not record its progress, and might send outdated objects to a replica (rule T5). Nor does a witness, which has
+/// little memory and no chunks, and reaches a server whenever it has a quorum (rule W1).
 pub(crate) fn is_mine(backend: &Backend, work: &str) -> bool {
     let view = backend.server.view();
     if view.half.is_some() {
         return false;
     }
-    let up = view.members.iter().filter(|member| member.up).map(|member| member.id);
-    up.max_by_key(|node| priority(*node, work)) == Some(view.node)
+    let up = view.members.iter().filter(|member| member.up && !member.is_witness);
+    up.map(|member| member.id).max_by_key(|node| priority(*node, work)) == Some(view.node)
 }
 
 /// The node's rendezvous hash for this unit of work. Of the nodes that are up, the one with the highest hash runs it.

@@ -10,7 +10,7 @@ use holdfast_core::wire::LEVEL_OF_0_4;
 use super::is_mine;
 use crate::backend::Backend;
 
-/// The shards of a bucket that are assigned to this node.
+/// The shards of a bucket that are assigned to this node. A witness gets none.
 pub(crate) fn own_shards(backend: &Backend, bucket: &Bucket) -> Vec<u16> {
     let (mut view, shards) = (backend.server.view(), 0..bucket.settings.shards);
     // Assign whole buckets while an older member would skip its shards. A machine on half of its disks gets no work.
@@ -21,6 +21,7 @@ pub(crate) fn own_shards(backend: &Backend, bucket: &Bucket) -> Vec<u16> {
             Vec::new()
         };
     }
+    view.members.retain(|member| !member.is_witness);
     view.members.sort_by_key(|member| member.id);
     let is_up = Vec::from_iter(view.members.iter().map(|member| member.up));
     let first_turn = usize::from(bucket.settings.id.0 as u16);

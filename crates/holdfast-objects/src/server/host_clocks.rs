@@ -13,9 +13,10 @@ pub(crate) struct HostClocks(Vec<Vec<Option<u64>>>);
 
 impl HostClocks {
     pub(crate) fn of(view: &ClusterView, layout: &Layout) -> Self {
-        let voters = BTreeSet::from_iter(layout.voters());
+        // All serving members count, or the loss of the one disk that votes beside a witness would silence its host.
+        let serving = BTreeSet::from_iter(layout.old_members());
         let mut hosts: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for member in view.members.iter().filter(|member| voters.contains(&member.id)) {
+        for member in view.members.iter().filter(|member| serving.contains(&member.id)) {
             let ahead_ms = if member.id == view.node {
                 Some(0)
             } else {

@@ -84,6 +84,7 @@ impl MemoryNode {
             zone: String::new(),
             host: String::new(),
             capacity_bytes: 1 << 40,
+            is_witness: false,
         };
         let layout = Arc::new(Layout::new(vec![member], PARTITION_BITS));
         let core = Arc::new(SharedCore(Mutex::new(Core::start(layout))));

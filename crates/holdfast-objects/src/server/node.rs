@@ -78,6 +78,7 @@ impl Server for NodeServer {
                 s3: address(|addresses| &addresses.s3),
                 rest: address(|addresses| &addresses.rest),
                 capacity_bytes: member.capacity_bytes,
+                is_witness: member.is_witness,
                 up: up.contains(&member.id),
                 is_too_old: too_old.iter().any(|peer| peer.id == member.id),
                 state: seen.map_or(MemberState::Unheard, |seen| seen.state),

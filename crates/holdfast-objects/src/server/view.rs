@@ -68,6 +68,8 @@ pub struct MemberStatus {
     pub rest: String,
     /// The bytes that the member offers to store.
     pub capacity_bytes: u64,
+    /// Whether the layout names the member a witness, which has no share of the chunks (rule W1).
+    pub is_witness: bool,
     /// Whether this node uses the member: there is a connection, and gossip does not report it as down.
     pub up: bool,
     /// Whether it runs, but this node refuses to connect to its release (rule L8).
@@ -130,6 +132,7 @@ impl MemberStatus {
             s3: String::new(),
             rest: String::new(),
             capacity_bytes: 0,
+            is_witness: false,
             up,
             is_too_old: false,
             state: if up { MemberState::Up } else { MemberState::Unheard },

@@ -131,6 +131,7 @@ impl Server for SimulatedServer {
         self.core.with_core(|core| {
             let hints = core.hints();
             let members = core.members(now).into_iter().map(|seen| MemberStatus {
+                is_witness: core.layout().is_witness(seen.node),
                 state: seen.state,
                 since_ms: seen.since_ms,
                 clock_ahead_ms: seen.clock_ahead_ms,

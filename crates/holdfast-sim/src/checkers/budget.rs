@@ -2,7 +2,7 @@
 //!
 //! The node's figures are the claim. They are judged by what the disks have synced, and by plain counting.
 
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{Layout, N_ALL};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::quorum::majority;
 
@@ -65,15 +65,15 @@ impl std::fmt::Debug for MachineSet {
 /// The disks and the hosts that a repaired cluster with these buckets must say it can lose.
 #[must_use]
 pub fn owed_when_repaired(layout: &Layout, buckets: &[BucketSettings]) -> (usize, usize) {
-    let serving = layout.serving().count();
+    let voters = layout.homes_count(N_ALL);
     // A number of homes, and how many of them may be lost.
     let of_bucket = |bucket: &BucketSettings| {
-        let homes = serving.min(bucket.n.into());
+        let homes = layout.homes_count(bucket.n);
         let needed = usize::from(bucket.r.max(bucket.w)).clamp(majority(homes), homes);
         (bucket.n, (homes - needed).min(usize::from(bucket.w) - 1))
     };
     let of_codes = layout.codes_in_use().map(|code| (code.width(), code.m().into()));
-    let of_registry = (serving as u8, serving - majority(serving));
+    let of_registry = (N_ALL, voters - majority(voters));
     let spares = Vec::from_iter(buckets.iter().map(of_bucket).chain(of_codes).chain([of_registry]));
     let survives_host = |&(homes, spare): &(u8, usize)| {
         (layout.partitions()).all(|at| crate::plan::most_on_one_host(layout, layout.new_homes(at, homes)) <= spare)

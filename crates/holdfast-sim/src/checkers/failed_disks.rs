@@ -10,6 +10,8 @@ use holdfast_core::layout::{Layout, Member, MemberRole};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::state::MemberState;
 
+use crate::checkers::witness;
+
 /// A failing disk has ended a run of the observed member. The autopilot never replaces a member that it
 /// takes for stopped (rule K2). A goodbye of an earlier run may still arrive.
 #[must_use]
@@ -45,11 +47,13 @@ pub fn is_replaceable(layout: &Layout, dead: NodeId, n: u8) -> bool {
         can_count_hosts && spread(&then).iter().zip(now).all(|(then, now)| *then >= now)
     };
     let has_majority_left = layout.serving().count() > 2;
-    let is_allowed = !layout.is_joint() && !layout.lacks_copies_of_removed();
-    is_allowed
-        && layout.is_serving(dead)
-        && has_majority_left
-        && spares(layout).map(Some).chain([None]).any(does_no_harm)
+    let is_allowed = !layout.is_joint() && !layout.lacks_copies_of_removed() && layout.uncovered_members().is_empty();
+    let is_harmless = if layout.has_witness() {
+        witness::keeps_shape_without(layout, dead, spares_for(layout, dead))
+    } else {
+        spares_for(layout, dead).map(Some).chain([None]).any(does_no_harm)
+    };
+    is_allowed && layout.is_serving(dead) && has_majority_left && is_harmless
 }
 
 /// The spares that have the host and the zone of a member.
@@ -59,10 +63,14 @@ pub fn spares_beside(layout: &Layout, node: NodeId) -> Vec<NodeId> {
         let member = layout.member(node);
         member.is_some_and(|member| (&member.zone, &member.host) == (&spare.zone, &spare.host))
     };
-    spares(layout).filter(is_beside).map(|spare| spare.id).collect()
+    spares_for(layout, node)
+        .filter(is_beside)
+        .map(|spare| spare.id)
+        .collect()
 }
 
-fn spares(layout: &Layout) -> impl Iterator<Item = &Member> {
-    let members = layout.members().iter();
+/// The spares that may replace a member. Only a witness replaces a witness (rule W5).
+fn spares_for(layout: &Layout, node: NodeId) -> impl Iterator<Item = &Member> {
+    let members = (layout.members().iter()).filter(move |member| member.is_witness == layout.is_witness(node));
     members.filter(|member| layout.role(member.id) == Some(MemberRole::Spare))
 }

@@ -78,7 +78,7 @@ impl Gates {
     }
 
     /// Checks that a member's counter has changed if it held a hint between two reports of none. Collectors and
-    /// witnesses (rule Q6) rely on that.
+    /// observers (rule Q6) rely on that.
     pub fn check_counters(&mut self, now_us: u64, member: usize, held: &HintsHeld) -> Option<String> {
         let mut found = None;
         for &(partition, _, counter) in held.partitions.iter().filter(|(_, holds, _)| !holds) {

@@ -14,6 +14,7 @@ use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::request::{Answer, ReadFault, WriteError, WriteFault};
 use holdfast_store::MemoryStore;
 
+use crate::checkers::witness;
 use crate::trace_text;
 use crate::truth::{Truth, copies_of};
 
@@ -63,6 +64,9 @@ pub fn check_rise(member: usize, before: &Layout, after: &Layout) -> Option<Stri
 /// The homes of each partition are in as many zones as they can be.
 #[must_use]
 pub fn check_zones(layout: &Layout) -> Option<String> {
+    if layout.witness().is_some() {
+        return witness::check_homes(layout);
+    }
     let all: BTreeSet<&String> = layout.serving().map(|member| &member.zone).collect();
     layout.partitions().find_map(|partition| {
         let homes = layout.new_homes(partition, N_DEFAULT);

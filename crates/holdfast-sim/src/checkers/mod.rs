@@ -25,6 +25,7 @@ pub mod lives;
 pub mod loaded;
 pub mod membership;
 pub mod names;
+pub mod observers;
 pub mod pieces;
 pub mod registers;
 pub mod repairs;
@@ -36,7 +37,7 @@ mod tests;
 pub mod uploads;
 pub mod versions;
 pub mod votes;
-pub mod witnesses;
+pub mod witness;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Promise {
@@ -130,7 +131,7 @@ pub enum Promise {
     OneLayoutPerEpoch,
     /// A node never goes back to an older layout, unless it loses its disk (rule L4).
     EpochsNeverFall,
-    /// Every layout spreads the homes over as many zones as it can (rule L1).
+    /// Every layout spreads the homes over as many zones as it can, and gives a witness no chunks (rules L1, W2).
     ZonesKept,
     /// A layout is settled only when its read quorums find every acknowledged write (rule L3).
     FilledFirst,
@@ -153,6 +154,7 @@ pub enum Promise {
     /// The index of versions on each disk matches the records on that disk.
     IndexFits,
     /// An acknowledged chunk survives W − 1 lost disks, and after a drop those of a complete stripe (rules E3, E6, E8).
+    /// Beside a witness it lies on two machines (rule W3).
     ChunksSurvive,
     /// Every piece that a node stores encodes the written bytes (rule E4).
     PiecesRight,
@@ -182,7 +184,7 @@ pub enum Promise {
     NamesReported,
     /// No garbage is deleted unless all members ran without hints of its partition for a whole gate (rule G1).
     GateHeld,
-    /// A get without a quorum of homes answers only if witnesses vouch for the silent homes (rule Q6).
+    /// A get without a quorum of homes answers only if observers vouch for the silent homes (rule Q6).
     AbsenceProven,
     /// A home confirms an acceptance only after it has synced it (rule C1).
     VotesSynced,

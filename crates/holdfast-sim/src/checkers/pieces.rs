@@ -145,7 +145,7 @@ pub fn check_new(chunk: &mut ChunkTruth, body: &PieceBody) -> Option<String> {
 
 /// Checks a silent cluster: each home holds its piece, and there is no stray. Of a chunk that was never
 /// acknowledged, pieces may be missing, and too few may stay where they are until the sweep. A stand-in keeps a
-/// copy that it `was_hinted`, and a member that `awaits_sweep` keeps any piece.
+/// copy that it `was_hinted`, except beside a witness (rule W3). A member that `awaits_sweep` keeps any piece.
 #[must_use]
 pub fn check_at_rest(
     chunk: &ChunkTruth,
@@ -167,7 +167,8 @@ pub fn check_at_rest(
         return Some(format!("{} lacks {piece} on {home:?}", describe(chunk, held)));
     }
     let is_stray = |(machine, piece): &&HeldPiece| {
-        let is_stand_in = placement.code().is_none() && *piece == Piece::Copy && was_hinted(*machine);
+        let may_stay = placement.code().is_none() && *piece == Piece::Copy && !layout.has_witness();
+        let is_stand_in = may_stay && was_hinted(*machine);
         placement.piece_of(ids[*machine]) != Some(*piece) && !is_stand_in && !awaits_sweep(*machine)
     };
     let (machine, _) = held.iter().find(is_stray)?;

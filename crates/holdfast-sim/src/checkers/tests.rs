@@ -346,6 +346,7 @@ fn a_write_may_be_refused_only_where_too_few_hosts_are_reached() {
         zone: String::new(),
         host: host.to_owned(),
         capacity_bytes: 1,
+        is_witness: false,
     };
     let layout = Layout::of_disks(HOMES.into_iter().zip(["a", "a", "b"]).map(member).collect(), 2);
     let check = |down| hosts::check_refusal(&layout, HOMES[0], |node| node != down, 2);

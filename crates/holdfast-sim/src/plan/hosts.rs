@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdfast_core::layout::{Layout, N_RAISED, ZoneSettings};
-use holdfast_core::types::ids::NodeId;
+use holdfast_core::layout::{Layout, N_ALL, N_RAISED, ZoneSettings};
+use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::types::quorum::{ZoneRule, majority};
 
 use super::{JOINERS_MAX, NEW_DISKS, SeedPlan, Shape};
@@ -62,8 +62,8 @@ impl SeedPlan {
         }
     }
 
-    /// Whether the layout requires a second zone (rule Z2). All hosts then stay in one zone, where that rule must
-    /// change nothing: hosts still count, and no write fails for lack of a zone.
+    /// Whether the layout requires a second zone (rule Z2). All hosts then stay in one zone, or beside a witness each in its
+    /// own. So that rule must change nothing: hosts still count, and no write fails for lack of a zone.
     pub(crate) const fn requires_zones(&self) -> bool {
         self.counts_zones && !self.hosts.is_empty()
     }
@@ -89,14 +89,15 @@ impl SeedPlan {
     }
 
     /// Whether a layout promises to survive the loss of this machine's host. That takes three hosts, a majority of
-    /// the members on the others, and no write quorum that fits on this one.
+    /// the voters on the others, no write quorum that fits on this one, and no single copies (rule W3).
     pub(crate) fn survives_host_of(&self, machine: usize, layout: &Layout) -> bool {
-        if self.hosts.is_empty() || self.has(FaultKind::TwoDisksLost) {
+        if self.hosts.is_empty() || self.has(FaultKind::TwoDisksLost) || !layout.uncovered_members().is_empty() {
             return false;
         }
         let host = self.member(machine as u64 + 1).host;
         let hosts: BTreeSet<&String> = layout.serving().map(|member| &member.host).collect();
-        let serving_count = layout.serving().filter(|member| member.host == host).count();
+        let voters = layout.new_homes(Partition(0), N_ALL);
+        let is_on_host = |voter: &&NodeId| layout.member(**voter).is_some_and(|member| member.host == host);
         // A host that joins later will have a disk, which can be the only stand-in of a bucket with one copy.
         let disks = layout.members().iter().filter(|member| member.host == host);
         let disk_count = disks.count().max(1);
@@ -117,7 +118,7 @@ impl SeedPlan {
             .iter()
             .flat_map(|plan| plan.codes.iter().chain(&plan.founding_code));
         hosts.len() > 2
-            && 2 * serving_count < layout.serving().count()
+            && 2 * voters.iter().filter(is_on_host).count() < voters.len()
             && planned.chain(changed.into_iter().flatten()).chain(changing).all(is_spread)
             // Only a real loss affects chunks. `HostLossSurvived` looks at rows.
             && (!self.has(FaultKind::HostLost) || codes.all(|code| layout.survival_of(*code).hosts > 0))

@@ -53,6 +53,7 @@ pub fn layout_of_disks(members: usize) -> Arc<Layout> {
         zone: String::new(),
         host: format!("host-{}", index / DISKS_PER_HOST),
         capacity_bytes: 1 << 40,
+        is_witness: false,
     };
     Arc::new(Layout::of_disks(
         (0..members as u64).map(disk).collect(),

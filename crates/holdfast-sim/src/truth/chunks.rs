@@ -1,4 +1,4 @@
-//! The chunks that clients have written in a run with codes, and the losses that each must survive.
+//! The chunks that clients have written in a run with codes or a witness, and the losses that each must survive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,7 +104,7 @@ fn encode(code: Code, chunk: Bytes, block_bytes: u32) -> Vec<PieceBody> {
     }
 }
 
-/// Empty in a run without codes.
+/// Empty in a run without codes or a witness.
 #[derive(Debug, Default)]
 pub struct ChunksTruth {
     pub by_id: BTreeMap<ChunkId, ChunkTruth>,

@@ -146,6 +146,7 @@ impl Workload {
             phase: Phase::Preparing,
             think_us_max: plan.think_us_max,
             task_weights: match plan.erasure {
+                None if plan.witness.is_some() => [45, 15, 5 * uploads, 9, 2, 3, 3, 20, 3, 2 * uploads, 1],
                 None => [60, 9, 7 * uploads, 14, 3, 4, 4, 0, 5, 4 * uploads, 1],
                 Some(_) => [30, 15, 3 * uploads, 5, 1, 2, 2, 42, 2, uploads, 0],
             },

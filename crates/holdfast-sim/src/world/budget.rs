@@ -77,10 +77,15 @@ impl World {
             .collect()
     }
 
+    /// The one promise of two servers and a witness is their budget, so it is judged in every such run.
+    fn judges_budget(&self) -> bool {
+        (self.plan.uses(Feature::BudgetSpent) || self.plan.witness.is_some()) && self.faults_from_us.is_some()
+    }
+
     /// Checks a random node's budget whenever it differs from the last one, because a budget that has just risen is the
     /// most likely to be wrong.
     pub(super) fn watch_budget(&mut self, monitor: &mut Monitor) {
-        if !self.plan.uses(Feature::BudgetSpent) || self.faults_from_us.is_none() {
+        if !self.judges_budget() {
             return;
         }
         let present = self.present();
@@ -94,8 +99,7 @@ impl World {
 
     /// The budget counts further losses, so the members that the reader has lost contact with are lost as well.
     pub(super) fn check_budget(&self, monitor: &mut Monitor, reader: usize) {
-        let is_due = self.plan.uses(Feature::BudgetSpent) && self.faults_from_us.is_some();
-        let Some(budget) = is_due.then(|| self.informed_budget(reader)).flatten() else {
+        let Some(budget) = self.judges_budget().then(|| self.informed_budget(reader)).flatten() else {
             return;
         };
         if budget.durable_disks + budget.hosts == 0 {

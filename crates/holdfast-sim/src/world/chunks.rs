@@ -38,6 +38,12 @@ impl World {
     /// Checks the chunk operations that a node has begun in a step under this stamp.
     pub(super) fn check_chunk_operations(&mut self, monitor: &mut Monitor, member: usize, stamp: LayoutStamp) {
         for mut chunks in self.members[member].disk.take_removals() {
+            // A collector without other members sends no request that would show its chunks to be garbage.
+            let is_alone = (self.node_of(member)).is_some_and(|node| node.layout().members().len() == 1);
+            for (_, id) in chunks.iter().filter(|_| is_alone) {
+                let chunk = monitor.chunks.by_id.entry(*id);
+                chunk.and_modify(|chunk| chunk.is_collected = true);
+            }
             chunks.retain(|chunk| !self.is_handed_over(member, *chunk));
             self.check_removal(monitor, chunks);
         }

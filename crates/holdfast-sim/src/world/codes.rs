@@ -46,6 +46,12 @@ impl World {
         self.plan.erasure.is_some()
     }
 
+    /// Whether clients write many chunks, and the checkers follow every piece of them.
+    #[must_use]
+    pub const fn follows_chunks(&self) -> bool {
+        self.plan.follows_chunks()
+    }
+
     #[must_use]
     pub fn block_bytes(&self) -> u32 {
         self.plan.block_bytes()
@@ -195,7 +201,7 @@ impl World {
     /// Counts what a node has done with pieces since its last step.
     pub(super) fn count_piece_work(&mut self, monitor: &mut Monitor, member: usize) {
         let of = &mut self.members[member];
-        let (Process::Up(node), Some(_)) = (&of.process, &self.plan.erasure) else {
+        let (Process::Up(node), true) = (&of.process, self.plan.follows_chunks()) else {
             return;
         };
         let stats = node.piece_stats();

@@ -290,6 +290,10 @@ impl Storage for RecordingDisk {
         self.store.is_full()
     }
 
+    fn is_nearly_full(&self) -> bool {
+        self.store.is_nearly_full()
+    }
+
     fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes) {
         self.chunk_operations.push(token);
         let copy = PieceBody {

@@ -288,6 +288,7 @@ impl World {
         let found = dots::check_message(&monitor.truth, &envelope);
         monitor.report(self.now_us, Promise::OneDotOneValue, found);
         note_sent(monitor, from, &envelope);
+        self.note_full_witness(monitor, from, &envelope.message);
         self.watch_comparisons(monitor, from, to, &envelope.message);
         self.note_offers(from, to, &envelope.message);
         self.refuse_range(monitor, to, &mut envelope.message);

@@ -81,6 +81,8 @@ pub(super) enum Event {
     /// A fault strikes a member that is about to hand over its chunks.
     DisturbHandover(usize),
     ChangeCode,
+    /// The operator of two servers and a witness looks at the status.
+    TendWitness,
     /// The operator takes the next step after a loss within the budget.
     Recover,
     ReadOldRecords(usize, OldRecordsCursor),
@@ -135,6 +137,7 @@ pub(super) fn addressee(event: &Event) -> Option<usize> {
         | Event::Operate
         | Event::DisturbHandover(_)
         | Event::ChangeCode
+        | Event::TendWitness
         | Event::Recover
         | Event::ReadOldRecords(..)
         | Event::VictimDies

@@ -23,10 +23,10 @@ const EARLY_US: u64 = 15_000_000;
 /// A fault that will end.
 #[derive(Clone, Debug)]
 pub struct ActiveFault {
-    kind: FaultKind,
+    pub(super) kind: FaultKind,
     /// The links that it affects.
-    links: Vec<(usize, usize)>,
-    member: usize,
+    pub(super) links: Vec<(usize, usize)>,
+    pub(super) member: usize,
 }
 
 impl World {
@@ -54,6 +54,7 @@ impl World {
                 let at_us = connected_us + self.code_rng.below(over_us / 4);
                 self.queue.push(at_us, Event::ChangeCode);
             }
+            self.plan_tending(connected_us, over_us);
             if changes.has_death {
                 let earliest_us = if has_backup { over_us / 3 } else { 0 };
                 let at_us = self.now_us + self.change_rng.between(earliest_us, over_us * 2 / 3);
@@ -114,6 +115,7 @@ impl World {
             FaultKind::Pause => return self.pause(member, lasts_us),
             FaultKind::SlowDisk => self.members[member].slowness = self.fault_rng.spread(10, 500),
             FaultKind::DiskFull => return self.fill_disks(monitor, member, lasts_us + DISK_FULL_US_MIN),
+            FaultKind::WitnessFull => return self.fill_witness(monitor, lasts_us),
             FaultKind::ChunkErrors => self.members[member].chunk_errors = self.fault_rng.between(100, 900),
             FaultKind::WrongCodec => {
                 self.members[member].coding_errors = self.fault_rng.between(300, 1_000);
@@ -159,6 +161,7 @@ impl World {
             FaultKind::WrongCodec => member.coding_errors = 0,
             FaultKind::SlowDisk => member.slowness = 1,
             FaultKind::DiskFull => member.disk.store.set_full(false),
+            FaultKind::WitnessFull => member.disk.store.set_nearly_full(false),
             FaultKind::ChunkErrors => member.chunk_errors = 0,
             FaultKind::DiskRefusesWrites => member.refuses_writes = false,
             FaultKind::LostAnswers => self.lost_answers = 0,
@@ -207,6 +210,7 @@ impl World {
             (of.chunk_errors, of.coding_errors, of.struck_us) = (0, 0, self.now_us);
             of.refuses_writes = false;
             of.disk.store.set_full(false);
+            of.disk.store.set_nearly_full(false);
             of.disk.index_errors.set(None);
             of.clock.offset_ms = offset_ms;
             for peer in (0..self.members.len()).filter(|peer| *peer != member) {

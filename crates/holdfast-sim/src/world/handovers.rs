@@ -75,13 +75,14 @@ impl World {
     fn find_unoffered(&self, monitor: &mut Monitor, member: usize, handover: &Handover) -> Option<String> {
         let (of, node) = (&self.members[member], self.node_of(member)?);
         let (layout, registry) = (node.layout(), node.registry());
-        let mut offers = handover.offers.iter().filter(|_| !layout.has_codes());
+        // A layout with a witness counts as having codes, even in a run without any.
+        let mut offers = (handover.offers.iter()).filter(|_| !layout.has_codes() || !self.has_codes());
         offers.find_map(|(chunk, offered)| {
             let header = of
                 .disk
                 .chunk_header(*chunk)
                 .filter(|_| !of.disk.removed.contains(chunk))?;
-            let homes = layout.new_homes(chunk.0, n_of_any(&registry, header.owner.bucket)?);
+            let homes = layout.new_homes(chunk.0, layout.chunk_copies(n_of_any(&registry, header.owner.bucket)?));
             let needed = match (homes.contains(&of.id) && !layout.is_joint(), layout.is_moving_chunks()) {
                 (false, _) => homes.len(),
                 (true, true) => homes.len() / 2 + 1,

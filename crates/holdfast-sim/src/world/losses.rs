@@ -135,6 +135,8 @@ impl World {
         let line = || format!("FAULT n{reader} says {budget:?}, and {disks:?} are destroyed");
         monitor.trace.line(self.now_us, line);
         let restarts = self.loss_rng.per_mille(400);
+        let witness = self.layout.old_witness().and_then(|witness| self.number_of(witness));
+        let takes_server = !takes_zone && takes_hosts && witness.is_some_and(|witness| !disks.has(witness));
         for (situation, is_met) in [
             (Situation::BudgetsSpent, true),
             (
@@ -142,6 +144,7 @@ impl World {
                 !takes_zone && !takes_hosts && lost_count > 1,
             ),
             (Situation::HostsDestroyed, !takes_zone && takes_hosts && lost_count > 1),
+            (Situation::ServersDestroyed, takes_server),
             (Situation::ZonesDestroyed, takes_zone),
             (Situation::HalvesDestroyed, leaves_half),
             (Situation::DestroyedWhileJoint, self.layout.is_joint()),

@@ -127,6 +127,10 @@ impl World {
                 before.is_converting() && !layout.is_converting(),
             ),
             (Situation::ConversionsInterrupted, is_settled && layout.is_converting()),
+            (
+                Situation::ConversionsBesideWitness,
+                layout.old_witness().is_some() && layout.is_converting(),
+            ),
         ] {
             monitor.coverage.add(situation, is_met.into());
         }
@@ -255,6 +259,7 @@ impl World {
         };
         self.members.iter().filter(|of| of.may_run()).all(is_done)
             && !self.awaits_replacement()
+            && self.layout.uncovered_members().is_empty()
             && self.dead_disks.is_none()
             && !self.is_recovering()
             && self.has_conversion_ended()

@@ -44,6 +44,7 @@ mod rot;
 mod rules;
 mod situations;
 mod wide_area;
+mod witness;
 mod worklists;
 
 use std::collections::BTreeMap;
@@ -151,6 +152,7 @@ pub struct World {
     load_rng: Rng,
     code_rng: Rng,
     loss_rng: Rng,
+    witness_rng: Rng,
     asked_changes: BTreeMap<ClientToken, operator::AskedChange>,
     /// The newest layout in which an operator was left without the outcome of a change.
     undecided_in: Option<LayoutStamp>,
@@ -268,6 +270,7 @@ impl World {
             undecided_in: None,
             voting_until: None,
             loss_rng: Rng::new(plan.seed, Stream::Losses),
+            witness_rng: Rng::numbered(plan.seed, Stream::Witness, 1),
             events: 0,
             ids,
             plan: plan.clone(),
@@ -469,6 +472,7 @@ impl World {
             Event::Operate => self.operate(monitor),
             Event::DisturbHandover(member) => self.disturb_handover(monitor, member),
             Event::ChangeCode => self.change_code(monitor),
+            Event::TendWitness => self.tend_witness(monitor),
             Event::Recover => self.recover(monitor),
             Event::ReadOldRecords(member, cursor) => self.read_old_records(monitor, member, &cursor),
             Event::VictimDies => self.doom_victim(monitor),

@@ -133,7 +133,8 @@ impl World {
             layout.with_role(MemberRole::Serving),
             layout.with_role(MemberRole::Spare),
         );
-        spares.retain(|spare| entrances.contains(spare));
+        // `witness.rs` decides when a spare witness serves.
+        spares.retain(|spare| entrances.contains(spare) && !layout.is_witness(*spare));
         spares.truncate(spares.len().saturating_sub(plan.has_autopilot.into()));
         let has_hung_disk = self.has_hung_disk();
         let rng = &mut self.change_rng;
@@ -177,14 +178,16 @@ impl World {
             4 => {
                 let zone_count = if self.plan.requires_zones() { 1 } else { 4 };
                 let (zone, capacity_bytes) = (format!("zone-{}", rng.below(zone_count)), rng.between(1, 8) << 38);
-                (
-                    Situation::Updates,
-                    vec![Update(Member {
+                // Beside a witness a member keeps its kind and its zone, or the disks of a server would lie in several.
+                let mut member = match layout.member(old).filter(|_| self.plan.witness.is_some()) {
+                    Some(member) => member.clone(),
+                    None => Member {
                         zone,
-                        capacity_bytes,
                         ..self.plan.member(old.0)
-                    })],
-                )
+                    },
+                };
+                member.capacity_bytes = capacity_bytes;
+                (Situation::Updates, vec![Update(member)])
             }
             5 if layout.is_joint() => (Situation::Cancels, vec![Cancel]),
             6 if layout.role(dead?) != Some(MemberRole::Gone) => {

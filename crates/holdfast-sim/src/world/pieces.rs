@@ -1,4 +1,4 @@
-//! Shows the checkers of a run with codes what happens to chunks. A chunk is checked only when it can have become
+//! Shows the checkers of a run with codes or a witness what happens to chunks. A chunk is checked only when it can have become
 //! less safe: when it is acknowledged, when a piece is removed, and when a member leaves.
 
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use holdfast_core::bodies::placement::chunk_partition;
 use holdfast_core::layout::{Layout, Member, MemberRole};
 use holdfast_core::types::erasure::{Piece, PieceBody, PieceId};
 use holdfast_core::types::ids::{ChunkId, NodeId};
-use holdfast_core::types::storage::{ChunkToken, Space};
+use holdfast_core::types::storage::{ChunkToken, Space, Storage};
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request, WriteFault};
 use holdfast_store::memory::MemoryPiece;
@@ -17,7 +17,7 @@ use super::reach::RECOVERED_US;
 use super::{InFlight, Process, SimulatedMachine, World};
 use crate::checkers::budget::MachineSet;
 use crate::checkers::hosts::HOSTS_OF_RAISED_DEFAULT;
-use crate::checkers::{Promise, names, pieces};
+use crate::checkers::{Promise, names, pieces, witness};
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
@@ -87,7 +87,7 @@ impl World {
     }
 
     fn begin_chunk_request(&self, monitor: &mut Monitor, request: &ClientRequest) -> Option<ChunkRequest> {
-        let block_bytes = self.plan.erasure.as_ref()?.block_bytes;
+        let block_bytes = self.follows_chunks().then(|| self.block_bytes())?;
         match &request.what {
             Request::WriteChunk(write) => {
                 let layouts = self.members.iter().filter(|of| of.may_run());
@@ -150,6 +150,7 @@ impl World {
             };
             good_since_us.is_some_and(|since_us| since_us.max(of.struck_us) + RECOVERED_US <= asked.arrival_us)
                 && of.has_sound_disk()
+                && !(self.layout.is_witness(of.id) && of.disk.is_nearly_full())
                 && of.disk.worklists.disturbed_until_us <= asked.arrival_us
                 && of.adopted_us < asked.arrival_us
                 && of.layout.as_ref().is_some_and(|own| own.stamp() == self.layout.stamp())
@@ -184,8 +185,10 @@ impl World {
         let losses = layouts().map(|layout| pieces::losses_when_written(chunk, layout)).min();
         let (losses, held) = (losses.unwrap_or(0), self.counted_pieces(chunk));
         let code_in = |layout: &Layout| chunk.placement(layout).code();
-        let is_placement_known =
-            !self.plan.changes_members() && layouts().all(|of| !of.gives_up() && code_in(of) == code_in(&self.layout));
+        let has_same_members = |of: &Layout| !of.is_joint() && of.serving().eq(self.layout.serving());
+        let is_placement_known = !self.plan.changes_members()
+            && (self.plan.witness.is_none() || layouts().all(has_same_members))
+            && layouts().all(|of| !of.gives_up() && code_in(of) == code_in(&self.layout));
         let found = pieces::check_disks(chunk, &held, losses).or_else(|| {
             let member_of = |id: &NodeId| {
                 self.layout
@@ -198,9 +201,13 @@ impl World {
             let found_in = |layout| pieces::check_sites(chunk, &held, layout, &members, !self.plan.hosts.is_empty());
             layouts().map(found_in).min().flatten()
         });
-        chunk.losses_owed = Some(losses);
+        let found = found.or_else(|| witness::check_machines(chunk, &held, layouts(), &self.plan.hosts));
+        let is_single = found.is_some() && witness::is_accepted_single_copy(chunk, &held, layouts());
+        chunk.losses_owed = Some(if is_single { 0 } else { losses });
         monitor.chunks.acked.push(id);
-        monitor.report(self.now_us, Promise::ChunksSurvive, found);
+        self.note_chunk_beside_witness(monitor, &held);
+        let excuse = is_single.then_some(Exemption::SingleCopyAccepted);
+        monitor.report_unless(self.now_us, Promise::ChunksSurvive, found, excuse);
     }
 
     pub(super) fn pieces_on(&self, chunk: &ChunkTruth, counts: impl Fn(&SimulatedMachine) -> bool) -> Vec<HeldPiece> {

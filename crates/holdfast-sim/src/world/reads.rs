@@ -7,7 +7,7 @@ mod holders;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use holdfast_core::layout::{Layout, N_ALL};
+use holdfast_core::layout::Layout;
 use holdfast_core::types::bucket::{BucketSettings, Copies};
 use holdfast_core::types::content::AmendedHeader;
 use holdfast_core::types::context::Context;
@@ -24,7 +24,7 @@ use holdfast_store::LoadedRows;
 use super::World;
 use super::reach::{Contact, Obstacle};
 use crate::checkers::current::Shown;
-use crate::checkers::{Promise, witnesses};
+use crate::checkers::{Promise, observers};
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
@@ -239,13 +239,14 @@ impl World {
             return Some(Exemption::ThirdCopyNotMade);
         }
         let layout = of.layout.as_ref().unwrap_or(&self.layout);
-        let others =
-            (layout.new_homes(partition, N_ALL).iter()).filter(|id| !layout.is_home(**id, partition, write.copies));
+        let others = (layout.serving()).filter(|member| !layout.is_home(member.id, partition, write.copies));
         let may_be_tried = |to: &usize| {
             *to == from || of.connected_to[*to].is_some() || self.contacts[from][*to].connected_us >= since_us
         };
-        let (sound, faulty): (Vec<_>, Vec<_>) = (others.filter_map(|id| self.number_of(*id)).filter(may_be_tried))
-            .partition(|to| self.obstacle(from, *to, since_us).is_none() && self.members[*to].has_sound_disk());
+        let (sound, faulty): (Vec<_>, Vec<_>) = (others
+            .filter_map(|member| self.number_of(member.id))
+            .filter(may_be_tried))
+        .partition(|to| self.obstacle(from, *to, since_us).is_none() && self.members[*to].has_sound_disk());
         let tried = faulty
             .iter()
             .filter(|to| **to == from || self.contacts[from][**to].hinted_us >= since_us);
@@ -339,7 +340,7 @@ impl World {
             return;
         }
         monitor.coverage.note(Situation::AbsencesProven);
-        let found = witnesses::check(&self.rules.sightings, &homes, &heard, read.begun_us);
+        let found = observers::check(&self.rules.sightings, &homes, &heard, read.begun_us);
         let found = found.map(|why| {
             format!(
                 "n{reader} answers {} of {:?}, but {why}",
@@ -529,7 +530,7 @@ impl World {
             None
         } else if is_one_machine(layout) {
             Some(Exemption::SingleMachineServes)
-        } else if 2 * heard.len() < layout.serving().count() {
+        } else if self.are_less_than_half(layout, &heard) {
             None
         } else if stand_ins.next().is_none() {
             let is_lost = (0..self.members.len()).any(has_lost_copy);
@@ -542,6 +543,15 @@ impl World {
                 .all(|peer| holders.contains(peer) || !write.reached.contains(peer));
             was_cut_off.then_some(Exemption::HintsBeyondPartition)
         }
+    }
+
+    /// Beside a witness the voters count, because one server may have most of the members (rule W4).
+    fn are_less_than_half(&self, layout: &Layout, members: &[usize]) -> bool {
+        if layout.old_witness().is_none() {
+            return 2 * members.len() < layout.serving().count();
+        }
+        let is_among = |voter: &NodeId| members.iter().any(|member| self.ids[*member] == *voter);
+        2 * layout.voters().filter(is_among).count() < layout.voters().count()
     }
 
     /// Whether a member has owed one of these homes a hint for any version of a key since then.

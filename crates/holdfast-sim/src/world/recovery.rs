@@ -96,7 +96,7 @@ impl World {
         }
         let layout = &self.layout;
         let all_serve = loss.disks.iter().all(|disk| layout.is_serving(self.ids[disk]));
-        let serving = layout.serving().count();
+        let serving = layout.serving().filter(|member| !member.is_witness).count();
         let has_all_slots = (layout.codes_in_use()).all(|code| usize::from(code.width()) <= serving);
         let may_wait = all_serve && has_all_slots && loss.were_running;
         let can_shrink = layout.is_single_machine()

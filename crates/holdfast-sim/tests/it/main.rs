@@ -36,6 +36,7 @@ mod small_cluster;
 mod sweep;
 mod traffic;
 mod versions;
+mod witness;
 mod work;
 mod writes;
 mod wrong_clocks;

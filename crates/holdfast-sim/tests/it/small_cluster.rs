@@ -323,14 +323,20 @@ impl SmallCluster {
     }
 
     pub(crate) fn add_spare_on(&mut self, host: &str) {
+        self.add_spare_through(0, host, false);
+    }
+
+    /// The next node joins through the node `entrance`.
+    pub(crate) fn add_spare_through(&mut self, entrance: usize, host: &str, is_witness: bool) {
         let (at, mut store) = (self.nodes.len(), MemoryStore::new());
         let id = node_at(at).0;
         self.change(
-            0,
+            entrance,
             LayoutChange {
                 edits: vec![LayoutEdit::Join(
                     Member {
                         host: host.into(),
+                        is_witness,
                         ..member(id)
                     },
                     String::new(),
@@ -339,7 +345,7 @@ impl SmallCluster {
             },
         )
         .expect("joins");
-        let layout = self.nodes[0].0.layout().clone();
+        let layout = self.nodes[entrance].0.layout().clone();
         self.joined_in.insert(id, layout.clone());
         self.ahead_ms.push(0);
         let node = start(self.config(id, false), &mut store);
@@ -932,6 +938,7 @@ pub(crate) fn member(id: u64) -> Member {
         zone: String::new(),
         host: format!("h{id}"),
         capacity_bytes: 1,
+        is_witness: false,
     }
 }
 

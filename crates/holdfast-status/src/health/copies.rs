@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::layout::{DEFAULT_COPIES, Half};
+use holdfast_core::layout::{DEFAULT_COPIES, Half, N_ALL};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
@@ -12,6 +12,7 @@ use holdfast_core::types::quorum::{ZoneRule, majority};
 use holdfast_objects::server::MemberStatus;
 use holdfast_objects::storage::hidden_buckets::HiddenBucket;
 
+use super::witness::HOMES_BESIDE_WITNESS;
 use super::{ClusterHealth, FindingKind, HealthFinding, ReportedDisk};
 use crate::host_disks::IdleCause;
 use crate::layout_change::{NamedBucket, all_members_needed, bucket_codes, settings_in};
@@ -63,6 +64,18 @@ fn buckets_text(names: &[&str], [one, several]: [&str; 2]) -> String {
 struct HomeSet {
     is_old: bool,
     members: BTreeSet<NodeId>,
+    has_witness: bool,
+}
+
+impl HomeSet {
+    /// The most homes that a record can have (rules B2, W1).
+    fn homes_max(&self) -> usize {
+        if self.has_witness {
+            HOMES_BESIDE_WITNESS
+        } else {
+            self.members.len()
+        }
+    }
 }
 
 /// The homes of one kind of bucket that requests can use.
@@ -93,11 +106,13 @@ impl ClusterHealth<'_> {
     fn home_sets(&self) -> impl Iterator<Item = HomeSet> {
         let old = (self.layout.is_joint() && !self.layout.gives_up()).then(|| HomeSet {
             is_old: true,
-            members: self.layout.voters().collect(),
+            members: self.layout.old_members().collect(),
+            has_witness: self.layout.old_witness().is_some(),
         });
         old.into_iter().chain([HomeSet {
             is_old: false,
             members: self.layout.serving().map(|member| member.id).collect(),
+            has_witness: self.layout.witness().is_some(),
         }])
     }
 
@@ -140,7 +155,8 @@ impl ClusterHealth<'_> {
             (false, false, false) => None,
         };
         let registry = (!has_majority).then_some("Buckets and keys cannot change.");
-        Some(Vec::from_iter(large.into_iter().chain(requests).chain(registry)).join(" "))
+        let chunks = self.do_large_writes_fail().then_some("Large writes fail.");
+        Some(Vec::from_iter(large.into_iter().chain(chunks).chain(requests).chain(registry)).join(" "))
             .filter(|text| !text.is_empty())
     }
 
@@ -203,7 +219,7 @@ impl ClusterHealth<'_> {
 
     fn usual_replication(&self, set: &HomeSet) -> Replication {
         let n = usize::from(self.layout.default_n()[usize::from(!set.is_old)]);
-        let [n, quorum] = [n, majority(n)].map(|count| count.min(set.members.len()));
+        let [n, quorum] = [n, majority(n)].map(|count| count.min(set.homes_max()));
         Replication {
             n,
             r: quorum,
@@ -218,7 +234,7 @@ impl ClusterHealth<'_> {
             let [old, new] = settings_in(self.layout, *row);
             let settings = if set.is_old { old } else { new };
             groups
-                .entry(Replication::of(settings, set.members.len()))
+                .entry(Replication::of(settings, set.homes_max()))
                 .or_default()
                 .push(name);
         }
@@ -313,14 +329,15 @@ impl ClusterHealth<'_> {
     }
 
     /// Reports buckets that ask for more copies than there are nodes (rule B2). A new cluster of one node has no
-    /// bucket, so it starts out good.
+    /// bucket, so it starts out good. Beside a witness, more nodes would add no copy.
     pub(super) fn too_few_nodes(&self) -> Option<HealthFinding> {
         let nodes = self.layout.serving().count();
         let asked = |row: &BucketSettings| usize::from(settings_in(self.layout, *row)[1].n);
         // Under the default of five copies, four disks are enough and get no warning (rule T2).
         let is_complete = |row: &BucketSettings| nodes >= 4 && self.layout.follows_default(row.copies());
         let short = (self.buckets.iter()).filter(|(_, row)| asked(row) > nodes && !is_complete(row));
-        let most = short.clone().map(|(_, row)| asked(row)).max()?;
+        let most = short.clone().map(|(_, row)| asked(row)).max();
+        let most = most.filter(|_| self.layout.witness().is_none())?;
         if nodes == 1 {
             let text = "All objects are on one disk, and there is no recent backup.";
             return Some(FindingKind::SingleCopy.says(text.to_owned()));
@@ -334,14 +351,16 @@ impl ClusterHealth<'_> {
     }
 
     fn judge_homes(&self, set: &HomeSet) -> Vec<HealthFinding> {
-        let (up, all) = (
-            self.ids_up(|member| set.members.contains(&member.id)).len(),
-            set.members.len(),
-        );
+        let (voters, voting) = match (set.has_witness, set.is_old) {
+            (false, _) => (Vec::from_iter(set.members.iter().copied()), ""),
+            (true, true) => (self.layout.voters().collect(), "voting "),
+            (true, false) => (self.layout.new_homes(Partition(0), N_ALL).to_vec(), "voting "),
+        };
+        let (up, all) = (self.ids_up(|member| voters.contains(&member.id)).len(), voters.len());
         let mut findings = Vec::new();
         if up * 2 <= all {
             findings.push(FindingKind::Unavailable.says(format!(
-                "Only {up} of {all} {} can be reached: buckets and access keys cannot be changed.",
+                "Only {up} of {all} {voting}{} can be reached: buckets and access keys cannot be changed.",
                 self.members_noun()
             )));
         }
@@ -430,7 +449,16 @@ impl ClusterHealth<'_> {
             _ if self.has_disks() => " until the disks are back",
             _ => " until the nodes are back",
         };
-        let text = format!("{which} objects have {} instead of {n}{until}.", copies_text(fewest));
+        let lacks_chunks = |member: &MemberStatus| {
+            counts(member) && !self.layout.is_witness(member.id) && (!member.up || self.is_refilling(member))
+        };
+        let (objects, large) = match (set.has_witness, self.view.members.iter().any(lacks_chunks)) {
+            (false, _) => ("objects", ""),
+            (true, false) => ("records and small objects", ""),
+            (true, true) => ("records and small objects", " Some large objects have 1 instead of 2."),
+        };
+        let fewer = copies_text(fewest);
+        let text = format!("{which} {objects} have {fewer} instead of {n}{until}.{large}");
         (fewest < n).then_some(FindingKind::CopiesMissing.says(text))
     }
 

@@ -51,6 +51,7 @@ pub enum FindingKind {
     DataLoss,
     ChunkShort,
     Unavailable,
+    WitnessFull,
     MasterKeyMissing,
     CertificateExpired,
     MasterKeyFileChanged,
@@ -62,6 +63,7 @@ pub enum FindingKind {
     DiskStalled,
     DiskFull,
     ChangeStuck,
+    SecondCopyMissing,
     Refilling,
     EmptySlots,
     ClockOff,
@@ -69,6 +71,7 @@ pub enum FindingKind {
     EventQueueFull,
     Maintenance,
     Changing,
+    WitnessLow,
     CopiesMissing,
     FragmentsMissing,
     CatchingUp,
@@ -93,6 +96,8 @@ pub enum FindingKind {
     Repairing,
     SingleCopy,
     SharedDrive,
+    WitnessSharesHost,
+    WitnessStandsIn,
     Converting,
     Strays,
     DiskUnused,
@@ -106,6 +111,7 @@ impl FindingKind {
         Self::DataLoss,
         Self::ChunkShort,
         Self::Unavailable,
+        Self::WitnessFull,
         Self::MasterKeyMissing,
         Self::CertificateExpired,
         Self::MasterKeyFileChanged,
@@ -117,6 +123,7 @@ impl FindingKind {
         Self::DiskStalled,
         Self::DiskFull,
         Self::ChangeStuck,
+        Self::SecondCopyMissing,
         Self::Refilling,
         Self::EmptySlots,
         Self::ClockOff,
@@ -124,6 +131,7 @@ impl FindingKind {
         Self::EventQueueFull,
         Self::Maintenance,
         Self::Changing,
+        Self::WitnessLow,
         Self::CopiesMissing,
         Self::FragmentsMissing,
         Self::CatchingUp,
@@ -148,6 +156,8 @@ impl FindingKind {
         Self::Repairing,
         Self::SingleCopy,
         Self::SharedDrive,
+        Self::WitnessSharesHost,
+        Self::WitnessStandsIn,
         Self::Converting,
         Self::Strays,
         Self::DiskUnused,
@@ -218,6 +228,11 @@ impl FindingKind {
             Self::SingleCopy => "single_copy",
             Self::SharedDrive => "shared_drive",
             Self::FewerNodesThanCopies => "fewer_nodes_than_copies",
+            Self::WitnessFull => "witness_full",
+            Self::WitnessLow => "witness_low",
+            Self::WitnessSharesHost => "witness_shares_host",
+            Self::WitnessStandsIn => "witness_stands_in",
+            Self::SecondCopyMissing => "second_copy_missing",
         }
     }
 
@@ -264,7 +279,12 @@ impl FindingKind {
             Self::VersionsDiffer => "An upgrade is unfinished.",
             Self::Repairing => "A repair is under way.",
             Self::SharedDrive => "Directories share a drive.",
+            Self::WitnessFull => "Large writes fail.",
+            Self::WitnessLow => "The witness is short of room.",
+            Self::WitnessSharesHost => "The witness shares a host.",
+            Self::SecondCopyMissing => "Some objects may have a single copy.",
             Self::NodeDown
+            | Self::WitnessStandsIn
             | Self::SingleCopy
             | Self::Strays
             | Self::DiskUnused
@@ -289,6 +309,8 @@ impl FindingKind {
                 | Self::SpaceHeld
                 | Self::SingleCopy
                 | Self::SharedDrive
+                | Self::WitnessLow
+                | Self::WitnessSharesHost
                 | Self::FewerNodesThanCopies
         )
     }
@@ -301,6 +323,7 @@ impl FindingKind {
             | Self::Unavailable
             | Self::CertificateExpired
             | Self::MasterKeyMissing
+            | Self::WitnessFull
             | Self::MasterKeyFileChanged => HealthLevel::Alarm,
             Self::DiskUnused
             | Self::SingleCopy
@@ -308,6 +331,7 @@ impl FindingKind {
             | Self::AllNodesNeeded
             | Self::FewerNodesThanCopies
             | Self::Converting
+            | Self::WitnessStandsIn
             | Self::Strays => HealthLevel::Good,
             _ => HealthLevel::Warning,
         }
@@ -333,6 +357,7 @@ impl FindingKind {
             | Self::DeletionRefused
             | Self::EventQueueFull
             | Self::ClockJumped
+            | Self::WitnessFull
             | Self::ClockOff => HealthVerdict::Degraded,
             _ => HealthVerdict::Ok,
         }
@@ -403,6 +428,11 @@ impl FindingKind {
             Self::SpaceHeld => "some deleted data [wait for a member](away.md)",
             Self::AllNodesNeeded => "a bucket's requests need every node",
             Self::FewerNodesThanCopies => "a bucket wants more copies than there are nodes or disks",
+            Self::WitnessFull => "a server is away, and the witness has no room left, so large writes get 503",
+            Self::WitnessLow => "the witness has no room to stand in, or stands in and has little left",
+            Self::WitnessSharesHost => "the witness runs on the host of a server",
+            Self::WitnessStandsIn => "the witness keeps the new large objects of a server that is away",
+            Self::SecondCopyMissing => "single copies were accepted for an absent server, and it lacks them still",
         }
     }
 
@@ -524,6 +554,18 @@ impl FindingKind {
                  and start the server. If they are meant to share a drive, add --allow-shared-disk"
             }
             Self::FewerNodesThanCopies => "add nodes (`holdfast cluster token`): the missing copies follow",
+            Self::WitnessFull => {
+                "bring the server back, or give the witness more room; otherwise run `holdfast recover`, which replaces \
+                 the server by spares, or else accepts single copies"
+            }
+            Self::WitnessLow | Self::WitnessStandsIn => {
+                "bring the server back or replace it before the room runs out, or give the witness more room"
+            }
+            Self::WitnessSharesHost => "start a witness on a third machine, and run `holdfast cluster replace`",
+            Self::SecondCopyMissing => {
+                "bring back all disks of the server, or replace what is lost with `holdfast recover`; keep a backup \
+                 until then"
+            }
         }
     }
 }

@@ -97,7 +97,8 @@ impl ClusterHealth<'_> {
     fn held_forecast(&self, holder: &MemberStatus, bytes: u64) -> Option<String> {
         let away_ms = self.now_ms.saturating_sub(holder.since_ms);
         let is_dated = matches!(holder.state, MemberState::Down | MemberState::Stopped);
-        let own = self.members_up().find(|member| member.id == self.view.node)?;
+        // Most of the held bytes are chunks, which take no space on a witness.
+        let own = (self.members_up()).find(|member| member.id == self.view.node && !self.is_the_witness(member))?;
         let left_ms = (u128::from(self.disk(own)?.free()) * u128::from(away_ms)).checked_div(bytes.into())?;
         let left_ms = u64::try_from(left_ms).ok()?;
         (is_dated && away_ms >= FORECAST_AFTER_MS && left_ms <= FORECAST_MS_MAX).then(|| {

@@ -240,7 +240,9 @@ impl ClusterHealth<'_> {
     }
 
     fn full_disks(&self) -> Option<HealthFinding> {
-        let is_full = |member: &&MemberStatus| self.is_full(member) && !self.is_only_metadata_full(member);
+        let is_full = |member: &&MemberStatus| {
+            self.is_full(member) && !self.is_only_metadata_full(member) && !self.is_the_witness(member)
+        };
         let full = Vec::from_iter(self.members_up().filter(is_full));
         let (of, places) = (
             if self.has_disks() { "" } else { "of " },
@@ -266,8 +268,10 @@ impl ClusterHealth<'_> {
         !self.is_full(member) && self.disk(member).is_some_and(|disk| disk.free() < disk.total / 10)
     }
 
+    /// Reports the disks that are low on space. The witness has a finding of its own, which begins no later.
     fn low_disks(&self) -> Option<HealthFinding> {
-        let places = self.places(self.members_up().filter(|member| self.is_low(member)));
+        let is_low = |member: &&MemberStatus| self.is_low(member) && !self.is_the_witness(member);
+        let places = self.places(self.members_up().filter(is_low));
         let text = format!("Less than 10 % of the disk is free on {places}.");
         (!places.is_empty()).then_some(FindingKind::DiskLow.says(text))
     }

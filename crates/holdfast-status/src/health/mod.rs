@@ -39,12 +39,14 @@ mod report;
 mod returning;
 #[cfg(test)]
 mod runbook_table;
+mod single_copies;
 mod spares;
 mod stalled_disk;
 #[cfg(test)]
 mod tests;
 mod tips;
 mod unreachable;
+mod witness;
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -65,6 +67,7 @@ use holdfast_store::DiskBytes;
 
 use super::layout_change::{NamedBucket, SharedDrives};
 use super::wording::join_names;
+use witness::WitnessFigures;
 
 pub(crate) use backups::clear_recorded_backups;
 pub use backups::raise_unrecorded_backup;
@@ -115,6 +118,8 @@ pub struct HealthSummary {
     pub(crate) idle_disks: Vec<IdleDiskHealth>,
     pub members_are_disks: bool,
     pub change: ChangeProgress,
+    /// `None` in a cluster without a witness, and at a gateway.
+    pub(crate) witness: Option<WitnessFigures>,
     /// The text that says when the last backup began. Empty at a gateway.
     pub(crate) backup_text: String,
     member_tips: Vec<String>,
@@ -171,6 +176,7 @@ impl HealthSummary {
             idle_disks: Vec::new(),
             members_are_disks: false,
             change: ChangeProgress::default(),
+            witness: None,
             backup_text: String::new(),
             member_tips: Vec::new(),
         }
@@ -230,6 +236,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.shared_drive_finding());
         findings.extend(self.copy_findings());
         findings.extend(self.piece_findings());
+        findings.extend(self.witness_findings());
         findings.extend(self.condition_findings());
         findings.extend(self.backup_findings());
         let (change, of_change) = self.change_progress();
@@ -265,12 +272,19 @@ impl ClusterHealth<'_> {
                 .and_then(|report| report.stored_bytes),
             moves: self.move_report(member),
         };
-        let summary = HealthSummary::new(findings, nodes);
+        let mut summary = HealthSummary::new(findings, nodes);
+        if self.has_witness_and_no_code() {
+            // Strays that stay are the usual sign of missing fragments, but beside a witness they wait for copies.
+            let [fragments, copies] = [FindingKind::StraysStay, FindingKind::CopiesMissing].map(FindingKind::headline);
+            summary.headline = summary.headline.replace(fragments, copies);
+        }
+        let diagnosis = self.diagnose(&summary.findings, &idle_disks);
         HealthSummary {
             protection: Some(self.protection().clone()),
             losses: self.losses(),
             shared_drives: self.shared_drives(),
-            diagnosis: self.diagnose(&summary.findings, &idle_disks),
+            diagnosis: diagnosis.map(|found| self.with_witness(found, &summary.findings)),
+            witness: self.witness_figures(),
             members: members.iter().map(|member| (member.id, health(member))).collect(),
             idle_disks,
             members_are_disks: self.has_disks(),

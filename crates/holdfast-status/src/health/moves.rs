@@ -13,6 +13,7 @@ use holdfast_core::types::member::state::MemberState;
 use holdfast_objects::server::MemberStatus;
 
 use super::finding::RECOVER;
+use super::witness::HOMES_BESIDE_WITNESS;
 use super::{ClusterHealth, FindingKind, HealthFinding, MoveReport};
 use crate::layout_change::{largest_n, member_names};
 use crate::wording::{bytes_text, copies_text, duration_text, join_names, progress_text};
@@ -194,7 +195,8 @@ impl ClusterHealth<'_> {
     /// The most members that the copies or the fragments of one chunk need.
     pub(super) fn most_homes(&self) -> u8 {
         let widths = self.layout.needed_codes().into_iter().map(|code| code.width());
-        widths.fold(self.most_copies(), u8::max)
+        let copies_max = self.layout.witness().map_or(u8::MAX, |_| HOMES_BESIDE_WITNESS as u8);
+        widths.fold(self.most_copies().min(copies_max), u8::max)
     }
 
     /// Advises how to replace dead members. The autopilot's own decisions are made in the core.
@@ -223,6 +225,8 @@ impl ClusterHealth<'_> {
         let (wait_ms, serving) = (layout.settings().replace_after_ms, layout.serving().count());
         let is_stopped = dead.state == MemberState::Stopped;
         let is_left_alone = is_stopped && !layout.is_one_of_several_disks(dead.id);
+        let has_spare = (layout.with_role(MemberRole::Spare).into_iter())
+            .any(|spare| layout.is_witness(spare) == layout.is_witness(dead.id));
         let down_ms = if dead.state == MemberState::Down || is_stopped {
             self.now_ms.saturating_sub(dead.since_ms)
         } else {
@@ -238,7 +242,10 @@ impl ClusterHealth<'_> {
             format!("cannot act now: it needs three serving {}", self.members_noun())
         } else if self.protection().is_exceeded {
             "cannot act now: that might lose writes".to_owned()
-        } else if serving <= usize::from(self.most_homes()) && layout.with_role(MemberRole::Spare).is_empty() {
+        } else if layout.is_witness(dead.id) && !has_spare {
+            let wait = duration_text(wait_ms);
+            format!("replaces it after {wait} if a spare witness has joined")
+        } else if serving <= usize::from(self.most_homes()) && !has_spare {
             format!("replaces it after {} if a spare has joined", duration_text(wait_ms))
         } else if down_ms < wait_ms {
             format!(

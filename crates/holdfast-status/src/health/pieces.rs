@@ -35,7 +35,10 @@ impl ClusterHealth<'_> {
         findings.extend(rebuilding.map(|member| self.chunk_refill_finding(member)));
         // Reports missing pieces only with erasure codes, because `damage.rs` reports the damaged copies without them.
         findings.extend(self.unmade_pieces().filter(|_| self.layout.has_codes()));
-        findings.extend(self.strays());
+        findings.extend(match self.strays() {
+            Some(finding) if self.has_witness_and_no_code() => self.strays_beside_witness(finding),
+            finding => finding,
+        });
         findings.extend(self.failed_checks());
         findings
     }
@@ -54,14 +57,14 @@ impl ClusterHealth<'_> {
         let is_unknown = |member: &MemberStatus| member.facts.is_none() && self.layout.is_serving(member.id);
         let has_hints =
             |member: &MemberStatus| (member.facts.as_ref()).is_some_and(|facts| facts.hinted != Hinted::of(&[]));
-        let is_non_voter_with_hints =
-            |member: &MemberStatus| has_hints(member) && self.layout.voters().all(|voter| voter != member.id);
+        let is_newcomer_with_hints =
+            |member: &MemberStatus| has_hints(member) && self.layout.old_members().all(|old| old != member.id);
         CodeFacts {
             buckets: self.buckets.iter().map(|(_, row)| *row).collect(),
             refilling: those(&|member| self.lacks_fragments(member)),
             damaged: self.damaged_members(),
             stray_holders: those(&|member| {
-                piece_facts(member).holds_strays || is_unknown(member) || is_non_voter_with_hints(member)
+                piece_facts(member).holds_strays || is_unknown(member) || is_newcomer_with_hints(member)
             }),
             // Hints are also looked up in the members' reports, which can be more recent than gossip.
             has_hints: self.view.members.iter().any(has_hints)
@@ -154,19 +157,27 @@ impl ClusterHealth<'_> {
     fn unmade_pieces(&self) -> Option<HealthFinding> {
         let (reports, names) = self.piece_reports(|report| report.missing > 0)?;
         let count = reports.iter().map(|report| report.missing).fold(0, u64::saturating_add);
-        Some(FindingKind::FragmentsMissing.says(format!(
-            "{} missing or damaged on {names}, and not rebuilt yet.",
-            counted(count, "fragment is", "fragments are")
-        )))
+        let (kind, one, many) = if self.has_witness_and_no_code() {
+            (FindingKind::CopiesMissing, "copy of a chunk is", "copies of chunks are")
+        } else {
+            (FindingKind::FragmentsMissing, "fragment is", "fragments are")
+        };
+        let pieces = counted(count, one, many);
+        Some(kind.says(format!("{pieces} missing or damaged on {names}, and not rebuilt yet.")))
     }
 
     /// Reports strays. A write that falls back to copies leaves them on several members, so counts are not added up.
     fn strays(&self) -> Option<HealthFinding> {
         let (reports, names) = self.piece_reports(|report| report.strays > 0)?;
         let most = reports.iter().map(|report| report.strays).max()?;
-        let stay_s = reports.iter().map(|report| report.stay_s).max()?;
+        let mut stay_s = reports.iter().map(|report| report.stay_s).max()?;
+        if self.layout.has_witness() {
+            // A witness keeps its strays for as long as a server is away, so only the time since the return counts.
+            let returned_ms = self.members_up().map(|member| member.since_ms).max()?;
+            stay_s = stay_s.min(self.now_ms.saturating_sub(returned_ms) / 1_000);
+        }
         let chunks = counted(most, "chunk", "chunks");
-        let awaited = if self.layout.has_codes() {
+        let awaited = if self.layout.has_codes() && !self.has_witness_and_no_code() {
             "fragments are in place"
         } else {
             "homes have them"
@@ -185,12 +196,13 @@ impl ClusterHealth<'_> {
             let (_, names) = self.piece_reports(is_meant)?;
             Some(kind.says(format!("In the last hour, {names} found {what}.")))
         };
+        let short = if self.has_witness_and_no_code() {
+            "objects with a chunk that no disk has: they cannot be read"
+        } else {
+            "objects with too few fragments on all disks: they cannot be read"
+        };
         let findings = [
-            found(
-                FindingKind::ChunkShort,
-                |report| report.short,
-                "objects with too few fragments on all disks: they cannot be read",
-            ),
+            found(FindingKind::ChunkShort, |report| report.short, short),
             found(
                 FindingKind::ChecksumsDiffer,
                 |report| report.conflict,

@@ -18,6 +18,8 @@ use holdfast_objects::server::MemberStatus;
 use super::finding::MOUNT_IT;
 use super::outage::Outage;
 use super::report::RegisterReport;
+use super::single_copies::SINGLE_COPY_RISKS;
+use super::witness::WITNESS_ALONE;
 use super::{ClusterHealth, FindingKind, IdleDiskHealth};
 use crate::host_disks::IdleCause;
 use crate::layout_change::{member_names, stamp_text};
@@ -43,6 +45,8 @@ pub enum RecoveryStep {
     GiveUp,
     /// Members that cannot copy all their lost data back stop waiting, and serve with what they have (rule T7).
     EndRefill,
+    /// New chunks get one copy while a server is away, because the witness has no room for the second (rule W3).
+    AcceptSingleCopies,
 }
 
 impl RecoveryStep {
@@ -55,6 +59,7 @@ impl RecoveryStep {
             Self::TakeOver => "take_over",
             Self::GiveUp => "give_up",
             Self::EndRefill => "end_refill",
+            Self::AcceptSingleCopies => "accept_single_copies",
         }
     }
 
@@ -75,6 +80,8 @@ pub struct RecoveryPlan {
     pub change: Option<ChangeRequest>,
     /// The nodes that [`RecoveryStep::Admit`] lets join.
     pub admitted: Vec<NodeId>,
+    /// The names of the members for which `change` accepts single copies.
+    pub uncovered: Vec<String>,
 }
 
 /// What the operator should do, and the step that the cluster can take now, if any.
@@ -215,9 +222,9 @@ impl Outage<'_> {
         let mut unpaired = self.dead.clone();
         unpaired.retain(|dead| health.layout.is_serving(dead.id) && pairs.iter().all(|(old, _)| *old != dead.id));
         let is_short = !unpaired.is_empty() && self.leaves_too_few(&pairs);
-        let is_space_low = health
-            .members_up()
-            .any(|member| health.is_low(member) || health.is_full(member));
+        // Beside a witness, a removal without a successor would put more copies on the server that is left.
+        let is_space_low = health.layout.witness().is_none()
+            && (health.members_up()).any(|member| health.is_low(member) || health.is_full(member));
         let replacement = |(old, new): &(NodeId, NodeId)| MemberReplacement {
             old: old.to_string(),
             new: new.to_string(),
@@ -242,7 +249,9 @@ impl Outage<'_> {
         let step = if gives_up { RecoveryStep::GiveUp } else { step };
         let has_room = !health.members_up().any(|member| health.is_full(member));
         let needs_no_hardware = !gives_up && !is_short && has_room && self.is_of_single_disks();
-        let action = if gives_up {
+        let action = if gives_up && self.leaves_witness_alone(&pairs) {
+            return NextStep::manual(self.last_resort(&supply));
+        } else if gives_up {
             self.last_resort(&supply)
         } else if self.dead.iter().all(|dead| health.is_swapped(dead)) {
             if self.dead.iter().all(|dead| health.is_replaced_unasked(dead)) {
@@ -262,10 +271,12 @@ impl Outage<'_> {
         } else {
             format!("{revival} Otherwise {supply}run `holdfast recover`.")
         };
+        let mut plan = health.plan(step, summary, &self.dead, Some(change));
+        plan.risks.extend(self.promotion_risk(&pairs));
         NextStep {
             action,
             action_in_recovery: None,
-            plan: Some(health.plan(step, summary, &self.dead, Some(change))),
+            plan: Some(plan),
             is_ready: unpaired.is_empty() || needs_no_hardware,
         }
     }
@@ -282,6 +293,9 @@ impl Outage<'_> {
 
     /// Chooses the next step without a majority. No new member can join then, so the dead ones are removed first.
     fn without_majority(&self, gives_up: bool) -> NextStep {
+        if self.leaves_witness_alone(&[]) {
+            return NextStep::manual(format!("{} {WITNESS_ALONE}", self.revival()));
+        }
         let (health, names) = (self.health, self.health.names_of(&self.dead));
         let mut unswapped = self.dead.clone();
         unswapped.retain(|dead| health.layout.is_serving(dead.id) && !self.has_empty_disk(dead));
@@ -378,6 +392,7 @@ impl Outage<'_> {
     fn supply(&self, unpaired: &[&MemberStatus]) -> String {
         let (disks, nodes) = match unpaired.len() {
             0 => return String::new(),
+            1 if self.health.is_the_witness(unpaired[0]) => ("an empty disk", "a new machine with --witness"),
             1 => ("an empty disk", "a new machine"),
             _ if self.health.host_count(unpaired.iter().map(|dead| dead.id)) == 1 && self.health.has_disks() => {
                 ("empty disks", "a new machine")
@@ -428,9 +443,11 @@ impl ClusterHealth<'_> {
         }
         let is_too_wide = |code: Code| self.layout.serving().count() < code.width().into();
         let is_short = self.too_few_nodes().is_some() || self.layout.needed_codes().into_iter().any(is_too_wide);
-        let is_full = |member: &MemberStatus| self.is_full(member) && !self.is_only_metadata_full(member);
+        let is_full = |member: &MemberStatus| {
+            self.is_full(member) && !self.is_only_metadata_full(member) && !self.is_the_witness(member)
+        };
         let (spares, purpose) = if is_short {
-            (Vec::from_iter(self.usable_spares()), "Rebuild the missing copies on")
+            (self.spares_that_fit(), "Rebuild the missing copies on")
         } else {
             (
                 Vec::from_iter(self.spares_with_room()),
@@ -496,12 +513,14 @@ impl ClusterHealth<'_> {
             risks: self.risks_of(step),
             change,
             admitted: Vec::new(),
+            uncovered: Vec::new(),
         }
     }
 
     /// The standard warnings for a recovery action. The REST route appends those of the layout change's preview.
     fn risks_of(&self, step: RecoveryStep) -> Vec<String> {
-        let is_removal = !matches!(step, RecoveryStep::Add | RecoveryStep::Admit | RecoveryStep::EndRefill);
+        use RecoveryStep::{GiveUp, Remove, Replace, TakeOver};
+        let is_removal = matches!(step, Replace | Remove | TakeOver | GiveUp);
         let damaged = self.damage_beyond_budget().filter(|_| is_removal).map(|names| {
             format!(
                 "Other disks have damage, of which the missing ones may hold the last good copy: {names}. `holdfast \
@@ -510,6 +529,7 @@ impl ClusterHealth<'_> {
         });
         let risks: &[&str] = match step {
             RecoveryStep::Add => &[],
+            RecoveryStep::AcceptSingleCopies => SINGLE_COPY_RISKS,
             RecoveryStep::Admit => &[
                 "It has proved the cluster secret, and gets all keys of the cluster. Go on only if you have given that \
                  machine a new disk.",

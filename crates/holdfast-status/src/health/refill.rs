@@ -110,13 +110,15 @@ impl ClusterHealth<'_> {
     }
 
     pub(super) fn refill_progress(&self, member: &MemberStatus) -> Option<RefillProgress> {
-        let own = self.reports.get(&member.id).filter(|_| self.is_refilling(member))?;
+        // The size of a witness's store does not follow from those of the servers, nor theirs from it.
+        let has_chunks = |member: &MemberStatus| !self.layout.is_witness(member.id);
+        let own = (self.reports.get(&member.id)).filter(|_| self.is_refilling(member) && has_chunks(member))?;
         let stored = u128::from(own.stored_bytes?);
         let shares = StorageForm::usual(self.layout, self.buckets).shares(self.layout);
         let share_of = |member: &MemberStatus| shares.get(&member.id).copied().unwrap_or(0.0);
         let (mut bytes, mut share) = (0, 0.0);
         for (other, report) in self.reporting().filter(|(other, _)| !self.is_refilling(other)) {
-            if let Some(stored) = report.stored_bytes {
+            if let Some(stored) = report.stored_bytes.filter(|_| has_chunks(other)) {
                 bytes += u128::from(stored);
                 share += share_of(other);
             }

@@ -97,6 +97,12 @@ pub(crate) struct MemberReport {
     pub(crate) damage: Option<DamageReport>,
     /// The ids of the homes for which the member holds most hints, each with the number of hints.
     pub(crate) hints: Vec<(u64, u64)>,
+    /// How many chunks have their single copy on this member, if any (rule W3).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) single_copies: Option<u64>,
+    /// How fast the disk of a witness has filled in the last minutes. Absent until that is measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) witness_bytes_per_s: Option<u64>,
     /// The ids of the first few peers with which the member has not caught up.
     pub(crate) not_caught_up: Vec<u64>,
     pub(crate) moves: Option<MoveReport>,

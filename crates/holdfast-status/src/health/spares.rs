@@ -71,8 +71,9 @@ impl ClusterHealth<'_> {
             .filter(|member| !member.maintenance && self.layout.role(member.id) == Some(MemberRole::Spare))
     }
 
+    /// The spares that can take chunks from full disks.
     pub(super) fn spares_with_room(&self) -> impl Iterator<Item = &MemberStatus> {
-        self.usable_spares().filter(|spare| !self.is_full(spare))
+        (self.usable_spares()).filter(|spare| !self.is_full(spare) && !self.layout.is_witness(spare.id))
     }
 
     /// Whether removing the `dead` may lose writes, and so needs `--give-up`. Hidden buckets count with the default
@@ -96,9 +97,11 @@ impl ClusterHealth<'_> {
         }
     }
 
+    /// The spare disks that could be added. A second witness can only replace the first.
     pub(super) fn spare_disks(&self) -> impl Iterator<Item = &MemberStatus> {
         self.members_up()
             .filter(|member| self.has_disks() && self.layout.role(member.id) == Some(MemberRole::Spare))
+            .filter(|spare| self.layout.witness().is_none() || !self.layout.is_witness(spare.id))
     }
 
     /// Each dead member that serves in the layout, with the spare that has joined at its path or, if members are nodes,

@@ -7,6 +7,7 @@ mod drives;
 mod held_space;
 mod pieces;
 mod recovery;
+mod witness;
 
 use std::collections::BTreeMap;
 
@@ -69,6 +70,8 @@ struct Story {
     /// The default erasure code with which the test cluster was founded.
     code: Option<Code>,
     has_raised_default: bool,
+    /// Whether the layout has recorded the return of the members that `edit` has uncovered.
+    has_returned: bool,
 }
 
 impl Story {
@@ -95,6 +98,7 @@ impl Story {
             idle: Vec::new(),
             code: None,
             has_raised_default: false,
+            has_returned: false,
         }
     }
 
@@ -131,9 +135,10 @@ impl Story {
         let members = self.view.members.iter().map(|member| Member {
             id: member.id,
             name: member.name.clone(),
-            zone: "z".to_owned(),
+            zone: format!("z{}", member.zone),
             host: (self.disks_per_host).map_or_else(|| member.name.clone(), |each| disks::host_of(member.id.0, each)),
             capacity_bytes: 1 << 40,
+            is_witness: member.is_witness,
         });
         let mut members = Vec::from_iter(members);
         let spares = members.split_off(members.len() - self.spares);
@@ -156,6 +161,9 @@ impl Story {
                 ..LayoutChange::default()
             };
             layout = layout.changed(&change, &QuorumsInUse::new()).unwrap();
+        }
+        if self.has_returned {
+            layout = layout.after_return(|_| true).unwrap();
         }
         if self.is_settled { layout.settled() } else { layout }
     }

@@ -69,13 +69,14 @@ impl ClusterHealth<'_> {
     }
 
     /// Tips for grown disks. A member keeps the capacity with which it joined, so it gets no more data by itself.
+    /// A witness uses all of its disk, whatever its capacity.
     fn grown_disks(&self) -> Vec<String> {
         let mut by_size = BTreeMap::<u64, Vec<_>>::new();
         for (member, report) in self.reporting().filter(|(_, report)| !report.has_set_capacity) {
             let known = self
                 .layout
                 .member(member.id)
-                .filter(|_| self.layout.is_serving(member.id));
+                .filter(|known| self.layout.is_serving(member.id) && !known.is_witness);
             if let Some((known, (_, total))) = known.zip(report.disk_bytes)
                 && total.saturating_sub(known.capacity_bytes) > known.capacity_bytes / GROWTH_DIVISOR
             {

@@ -51,7 +51,24 @@ pub struct ClusterStatus {
     frees_without_all: bool,
 }
 
-pub fn cluster_status(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> ClusterStatus {
+/// Marks the witnesses in the JSON of a [`ClusterStatus`]. The client's released `MemberJson` cannot have the field.
+fn with_witnesses(mut cluster: Value, view: &ClusterView) -> Value {
+    let members = cluster.get_mut("members").and_then(Value::as_array_mut);
+    for (json, member) in members.into_iter().flatten().zip(&view.members) {
+        if member.is_witness {
+            json["witness"] = true.into();
+        }
+    }
+    cluster
+}
+
+/// The cluster as a [`ClusterStatus`], with sorted field names.
+pub fn cluster_status_json(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> Value {
+    let cluster = serde_json::to_value(cluster_status(backend, view, health));
+    with_witnesses(cluster.unwrap_or_default(), view)
+}
+
+fn cluster_status(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> ClusterStatus {
     let drives = (health.members.iter()).filter_map(|(id, member)| Some((id.to_string(), member.drive.clone()?)));
     let mut guidance = ClusterGuidance::default();
     guidance.diagnosis = diagnosis_json(health);
@@ -161,7 +178,7 @@ pub(crate) fn view_json(
     stats: BTreeMap<String, Value>,
 ) -> Value {
     let cluster = cluster_status(backend, view, health);
-    serde_json::to_value(View { cluster, stats }).unwrap_or_default()
+    with_witnesses(serde_json::to_value(View { cluster, stats }).unwrap_or_default(), view)
 }
 
 fn member_json(member: &MemberStatus, health: &MemberHealth, view: &ClusterView, names: &NodeNames) -> MemberJson {
@@ -270,8 +287,23 @@ fn facts(facts: &NodeFacts, disk: Option<DiskBytes>) -> Facts {
 #[cfg(test)]
 mod tests {
     use holdfast_client::types::words::{finding_kinds, levels, one_of};
+    use holdfast_core::types::ids::NodeId;
+    use holdfast_objects::server::{ClusterView, MemberStatus};
+    use serde_json::json;
 
+    use super::with_witnesses;
     use crate::health::{FindingKind, HealthLevel};
+
+    #[test]
+    fn only_a_witness_has_the_field() {
+        let member = |id| MemberStatus {
+            is_witness: id == 2,
+            ..MemberStatus::at(NodeId(id), String::new(), true)
+        };
+        let view = ClusterView::without_disk(NodeId(1), String::new(), 64, vec![member(1), member(2)]);
+        let marked = with_witnesses(json!({ "members": [{}, {}] }), &view);
+        assert_eq!(marked, json!({ "members": [{}, { "witness": true }] }));
+    }
 
     #[test]
     fn the_openapi_document_lists_every_kind_and_level_of_finding() {

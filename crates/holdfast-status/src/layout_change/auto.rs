@@ -5,6 +5,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 
 use super::codes::code_text;
+use super::witness::{full_members, lasting_code};
 use crate::wording::bytes_text;
 
 /// Unusable space gets a tip if it exceeds a tenth of the capacity. Disks of one nominal size differ by less.
@@ -23,7 +24,7 @@ pub(super) fn auto_code(layout: &Layout, bucket: Option<BucketSettings>) -> Opti
 /// Why `auto` would protect the cluster better than its default code does, once the layout is settled and converted.
 /// A cluster with copies gets no advice, and neither does an N that an operator has chosen.
 pub fn auto_advice(layout: &Layout) -> Option<String> {
-    let code = layout.default_code()?;
+    let code = lasting_code(layout, layout.default_code())?;
     let first = layout.serving().next()?;
     if layout.serving().any(|member| member.host != first.host) {
         let (coded, copies) = (layout.survival_of(code), layout.survival_of_copies(N_DEFAULT));
@@ -42,16 +43,15 @@ pub fn auto_advice(layout: &Layout) -> Option<String> {
 
 /// Names the capacity that stays empty because one member fills up before the others, unless it is negligible.
 pub(crate) fn unusable_space(layout: &Layout) -> Option<String> {
-    let code = layout.default_code();
+    let code = lasting_code(layout, layout.default_code());
     let unusable = layout.unusable_bytes(code.map_or(N_DEFAULT, Code::width));
-    let capacity = layout
-        .serving()
+    let capacity = full_members(layout)
         .map(|member| member.capacity_bytes)
         .fold(0, u64::saturating_add);
     (unusable > capacity / UNUSABLE_DIVISOR).then(|| {
         format!(
             "With {}, {} of {} cannot be used, because the smaller disks or hosts are full first.",
-            code_text(code, layout.homes_count(N_DEFAULT) as u8),
+            code_text(code, layout.homes_count(layout.chunk_copies(N_DEFAULT.into())) as u8),
             bytes_text(unusable),
             bytes_text(capacity)
         )

@@ -8,6 +8,7 @@ use holdfast_client::types::erasure::{ByteBounds, ConvertedBucket, ErasurePrevie
 use holdfast_client::types::layout::{ChangePreview, ChangeRequest};
 use holdfast_core::layout::LayoutEdit;
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::content::INLINE_BYTES_MAX;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::wire::request::ObjectCount;
@@ -19,7 +20,8 @@ use super::codes::{WantedCode, code_name, code_text, is_about_codes};
 use super::failure_sentence::failure_sentence;
 use super::preview::PlannedChange;
 use super::refusal::{member_noun, members_text};
-use super::{NamedBucket, throttled_unit};
+use super::witness::lasting_code;
+use super::{NamedBucket, chunk_n, throttled_unit};
 use crate::layout_change::shares::{MemberShares, StorageForm, add_shares, coded_bytes_min};
 use crate::wording::{bytes_text, counted, duration_text};
 
@@ -29,9 +31,11 @@ const NAMED_MAX: usize = 10;
 /// The bytes that each member stores and receives in a conversion.
 #[derive(Default)]
 struct MemberLoads {
-    /// What each member stores of the converting buckets afterwards, and what it stores of them now.
+    /// What each member stores of the converting buckets afterwards, and what it stores when the conversion begins.
     stored: [MemberShares; 2],
     received: MemberShares,
+    /// The fragments that each member gives away in the move that precedes the conversion for a witness.
+    freed: MemberShares,
     /// The most partitions in which one bucket converts.
     partitions_count: usize,
 }
@@ -60,7 +64,13 @@ fn bounds_text(ByteBounds { min, max }: ByteBounds) -> String {
 impl PlannedChange<'_> {
     /// A bucket's target code before the change, and after it.
     fn codes(&self, row: BucketSettings) -> [Option<Code>; 2] {
-        [self.before, self.next].map(|layout| layout.target_code(row.copies()))
+        let [before, after] = [self.before, self.next].map(|layout| layout.target_code(row.copies()));
+        [before, lasting_code(self.next, after)]
+    }
+
+    /// The cluster's default code once the change has ended.
+    fn next_default_code(&self) -> Option<Code> {
+        lasting_code(self.next, self.next.default_code())
     }
 
     pub(crate) fn converting_buckets(&self) -> impl Iterator<Item = &NamedBucket<'_>> {
@@ -78,10 +88,16 @@ impl PlannedChange<'_> {
         counts: &BTreeMap<String, ObjectCount>,
     ) {
         self.add_advice(preview);
-        if !self.change.edits.iter().any(is_about_codes) {
-            return;
+        let for_witness = self.conversion_for_witness();
+        if for_witness.is_some() || self.change.edits.iter().any(is_about_codes) {
+            preview.summary.extend(for_witness);
+            preview.summary.extend(self.auto_sentences(request));
+            self.add_converted_buckets(preview, counts);
         }
-        preview.summary.extend(self.auto_sentences(request));
+        preview.summary.extend(self.room_on_the_way(preview));
+    }
+
+    fn add_converted_buckets(&self, preview: &mut ChangePreview, counts: &BTreeMap<String, ObjectCount>) {
         self.add_default_copies(preview);
         let (mut loads, mut buckets) = (MemberLoads::default(), Vec::new());
         for (name, row) in self.converting_buckets() {
@@ -100,7 +116,7 @@ impl PlannedChange<'_> {
                 && self.before.default_code() == self.next.default_code()
                 && self.before.default_n() == self.next.default_n()
                 && self.before.code_choices().eq(self.next.code_choices()),
-            default_erasure: code_name(self.next.default_code()),
+            default_erasure: code_name(self.next_default_code()),
             buckets,
             moved_bytes: loads.received.values().sum::<f64>() as u64,
             extra_bytes: self.reserve_room(preview, &loads),
@@ -122,7 +138,8 @@ impl PlannedChange<'_> {
     fn add_advice(&self, preview: &mut ChangePreview) {
         let sets_code = |edit: &LayoutEdit| matches!(edit, LayoutEdit::Code { bucket: None, .. });
         let changes_members = !self.before.serving().eq(self.next.serving());
-        if self.change.edits.iter().any(sets_code) || changes_members && self.next.default_code().is_some() {
+        let has_code = self.next.default_code().is_some();
+        if self.change.edits.iter().any(sets_code) || changes_members && has_code || self.changes_shape() {
             let advice = auto_advice(self.next);
             preview
                 .warnings
@@ -150,6 +167,11 @@ impl PlannedChange<'_> {
                 Some(code) => {
                     format!("`auto` chooses {code}, which has the most room of its codes that are safe on {members}.")
                 }
+                None if self.before.witness().is_some() => {
+                    "`auto` keeps copies: beside a witness, each of the two servers needs a whole copy to survive \
+                     the loss of the other."
+                        .to_owned()
+                }
                 None => format!("`auto` keeps copies: none of its codes is safe on {members} and has more room."),
             }
         };
@@ -168,6 +190,11 @@ impl PlannedChange<'_> {
             self.codes(row),
             self.next.homes_count(self.next.chunk_copies(row.copies())) as u8,
         );
+        let n_before = if self.next.has_witness() {
+            self.before.homes_count(self.before.chunk_copies(row.copies())) as u8
+        } else {
+            n
+        };
         // Groups the partitions by their present code, which differs once a conversion has begun.
         let mut present = BTreeMap::<Option<Code>, Vec<Partition>>::new();
         for partition in self.before.partitions() {
@@ -178,13 +205,20 @@ impl PlannedChange<'_> {
             let mut sum = ByteBounds { min: 0, max: 0 };
             for (code, partitions) in &present {
                 let share = partitions.len() as f64 / self.before.partition_count() as f64;
-                let ByteBounds { min, max } = disk_bytes(count, *code, n);
+                let ByteBounds { min, max } = disk_bytes(count, *code, n_before);
                 sum.min += (min as f64 * share) as u64;
                 sum.max += (max as f64 * share) as u64;
             }
             sum
         });
-        let disk_bytes = count.map(|count| disk_bytes(count, codes[1], n));
+        let disk_bytes = count.map(|count| {
+            let mut bounds = disk_bytes(count, codes[1], n);
+            // The bodies in records have one more copy, on the witness.
+            if self.next.witness().is_some() {
+                bounds.max += count.objects.saturating_mul(INLINE_BYTES_MAX as u64).min(count.bytes);
+            }
+            bounds
+        });
         if let Some(count) = count.filter(|count| count.bytes > 0) {
             self.add_loads(loads, count, n, &present, codes[1]);
         }
@@ -198,7 +232,7 @@ impl PlannedChange<'_> {
             ),
             _ => "It cannot be counted now, so the figures below leave it out.".to_owned(),
         };
-        let [from, to] = codes.map(|code| code_text(code, n));
+        let [from, to] = [code_text(codes[0], n_before), code_text(codes[1], n)];
         let [erasure_before, erasure] = codes.map(code_name);
         let bucket = ConvertedBucket {
             name: name.to_owned(),
@@ -232,7 +266,16 @@ impl PlannedChange<'_> {
         };
         for (code, partitions) in present.iter().filter(|(code, _)| form(**code) != after) {
             let shares = after.shares_in(self.next, partitions.iter().copied());
-            let shares_before = form(*code).shares_in(self.before, partitions.iter().copied());
+            let mut shares_before = form(*code).shares_in(self.before, partitions.iter().copied());
+            // The conversion for a witness begins when the fragments have moved to their new slots (rule W2).
+            if self.gains_witness() {
+                let moved = form(*code).shares_in(self.next, partitions.iter().copied());
+                for (node, share) in &shares_before {
+                    let kept = moved.get(node).copied().unwrap_or(0.0);
+                    *loads.freed.entry(*node).or_default() += (share - kept).max(0.0) * bytes;
+                }
+                shares_before = moved;
+            }
             add_shares(&mut loads.stored[0], &shares, bytes);
             add_shares(&mut loads.stored[1], &shares_before, bytes);
             add_shares(&mut loads.received, &shares, bytes * f64::from(read) / after.overhead());
@@ -264,11 +307,12 @@ impl PlannedChange<'_> {
             let Some(member) = preview.members.iter_mut().find(|member| member.id == node.to_string()) else {
                 continue;
             };
-            member.receives_bytes += extra;
+            member.receives_bytes += extra.saturating_sub(loads.freed.get(node).copied().unwrap_or(0.0) as u64);
             if let Some(disk) = self.members.get(node).and_then(|space| space.disk) {
                 let used = disk.used + member.receives_bytes;
                 let disk = DiskBytes { used, ..disk };
-                (member.free_bytes, member.fits) = (Some(disk.free()), extra == 0 || !disk.has_only_reserve());
+                member.free_bytes = Some(disk.free());
+                member.fits = member.receives_bytes == 0 || !disk.has_only_reserve();
             }
         }
         all
@@ -276,8 +320,8 @@ impl PlannedChange<'_> {
 
     fn conversion_summary(&self, erasure: &ErasurePreview) -> Vec<String> {
         let (mut lines, settings) = (Vec::new(), self.next.settings());
-        if self.before.default_code() != self.next.default_code() {
-            lines.push(match self.next.default_code() {
+        if self.before.default_code() != self.next_default_code() {
+            lines.push(match self.next_default_code() {
                 Some(code) if self.next.has_raised_default() => format!("New buckets get the code {code}."),
                 Some(code) => format!("New buckets with 3 copies get the code {code}."),
                 None => "New buckets keep copies.".to_owned(),
@@ -308,6 +352,10 @@ impl PlannedChange<'_> {
                 bytes_text(erasure.extra_bytes)
             ));
         }
+        // The preview of a change of members has its own sentences on failures.
+        if !self.change.edits.iter().any(is_about_codes) {
+            return lines;
+        }
         for (when, layout) in [("Now", self.before), ("Afterwards", self.next)] {
             let sentence = failure_sentence(&layout.converted(), self.buckets, self.up, self.drives);
             lines.push(format!("{when}: {sentence}"));
@@ -319,13 +367,12 @@ impl PlannedChange<'_> {
         let mut warnings = Vec::new();
         let of_buckets = self.converting_buckets().filter_map(|(_, row)| self.codes(*row)[1]);
         let new_default = self
-            .next
-            .default_code()
+            .next_default_code()
             .filter(|code| self.before.default_code() != Some(*code));
         for code in &BTreeSet::from_iter(of_buckets.chain(new_default)) {
             let n = self
                 .converting_buckets()
-                .map(|(_, row)| self.next.n_of(self.next.chunk_copies(row.copies()))[1])
+                .map(|(_, row)| chunk_n(self.next, row.copies())[1])
                 .max();
             let (coded, copies) = (
                 self.next.survival_of(*code),
@@ -343,7 +390,8 @@ impl PlannedChange<'_> {
                 ));
             }
         }
-        if self.next.has_codes() && !self.before.has_codes() && !self.next.names_default_n() {
+        if self.next.has_codes() && !self.before.has_codes() && !self.next.names_default_n() && !self.next.has_witness()
+        {
             let cause = match self.next.needed_codes().first() {
                 Some(_) => "After the first code",
                 None => "The layout records `off` like a code. After that",

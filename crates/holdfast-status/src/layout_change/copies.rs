@@ -3,13 +3,13 @@
 //! **Weak**: only the bodies of visible objects are counted, without records and open uploads.
 
 use holdfast_client::types::layout::{ChangePreview, PreviewedBucket};
-use holdfast_core::layout::{Layout, LayoutEdit, N_DEFAULT, N_RAISED, N_RAISED_MAX};
+use holdfast_core::layout::{COPIES_BESIDE_WITNESS, Layout, LayoutEdit, N_DEFAULT, N_RAISED, N_RAISED_MAX};
 use holdfast_core::types::bucket::BucketSettings;
 
-use super::PlannedChange;
 use super::failure_sentence::tolerance_text;
 use super::tolerance::tolerances;
 use super::zones::with_durable_zones;
+use super::{PlannedChange, chunk_n};
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::{bytes_text, copies_text, join_names};
 
@@ -66,7 +66,8 @@ impl PlannedChange<'_> {
     /// Adds the effects of changing the default N to the preview (rule T2).
     pub(super) fn add_default_copies(&self, preview: &mut ChangePreview) {
         let [before, n] = [self.before, self.next].map(|layout| layout.default_n()[1]);
-        if before == n {
+        // A default that is lowered for a witness is described together with the witness.
+        if before == n || self.gains_witness() {
             return;
         }
         let [had, has] = [before, n].map(|n| self.next.homes_count(n));
@@ -105,9 +106,13 @@ impl PlannedChange<'_> {
     fn bucket(&self, name: &str, row: BucketSettings) -> (PreviewedBucket, Vec<String>) {
         let ([old, _], [_, new]) = (settings_in(self.before, row), settings_in(self.next, row));
         let (had, has) = (self.before.homes_count(old.n), self.next.homes_count(new.n));
-        let chunks_had = self
-            .before
-            .homes_count(self.before.n_of(self.before.chunk_copies(row.copies()))[0]);
+        let chunks_had = self.before.homes_count(chunk_n(self.before, row.copies())[0]);
+        let has_witness = self.next.witness().is_some();
+        let chunks_has = if has_witness {
+            has.min(COPIES_BESIDE_WITNESS)
+        } else {
+            has
+        };
         let bytes_of = |copies: usize| Some(self.bucket_bytes.get(&row.id)?.saturating_mul(copies as u64));
         let mut warnings = Vec::new();
         if has < had {
@@ -122,7 +127,8 @@ impl PlannedChange<'_> {
                 copies_text(has)
             ));
         }
-        if has < usize::from(new.n) {
+        // Beside a witness, more members bring no more copies, and `witness_warnings` says what to do instead.
+        if has < usize::from(new.n) && !has_witness {
             warnings.push(format!(
                 "Its objects will have only {} until you add {}.",
                 copies_text(has),
@@ -133,15 +139,15 @@ impl PlannedChange<'_> {
                 }
             ));
         }
-        warnings.extend(all_nodes_needed(new, self.next.serving().count()));
+        warnings.extend(all_nodes_needed(new, self.next.serving().count()).filter(|_| !has_witness));
         let bucket = PreviewedBucket {
             name: name.to_owned(),
             copies_before: old.n,
             copies: new.n,
             r: new.r,
             w: new.w,
-            added_bytes: bytes_of(has.saturating_sub(chunks_had)),
-            freed_bytes: bytes_of(chunks_had.saturating_sub(has)),
+            added_bytes: bytes_of(chunks_has.saturating_sub(chunks_had)),
+            freed_bytes: bytes_of(chunks_had.saturating_sub(chunks_has)),
             tolerates_afterwards: tolerances(self.next, &[(name, row)], self.up)[1]
                 .map(|figures| with_durable_zones(&self.next.converted(), &[(name, row)], figures)),
         };

@@ -25,7 +25,11 @@ pub(crate) fn protection(
     let budget = drives.lower(layout, of_members);
     let finished = (layout.is_changing() || layout.is_moving_chunks()).then(|| layout.converted());
     let at_rest = finished.as_ref().unwrap_or(layout);
-    let is_healthy = finished.is_none() && facts.refilling.is_empty() && *losses == Losses::default();
+    // Uncovered members count as lost even while they are up, but not in the healthy figures (rule W3).
+    let returned = at_rest.after_return(|_| true).map(|next| next.converted());
+    let at_rest = returned.as_ref().unwrap_or(at_rest);
+    let is_at_rest = finished.is_none() && returned.is_none();
+    let is_healthy = is_at_rest && facts.refilling.is_empty() && *losses == Losses::default();
     let has_waiting_writes = facts.has_hints || !facts.stray_holders.is_empty();
     let healthy = if is_healthy && !(has_waiting_writes && layout.has_stand_ins_within_zones()) {
         budget
@@ -139,8 +143,11 @@ pub fn stop_warning(
 /// Describes a failure budget, as in "Can lose 2 disks or 1 host."
 pub(crate) fn budget_sentence(layout: &Layout, budget: Budget) -> String {
     let are_disks = layout.settings().members_are_disks;
+    // Beside a witness, a disk and a host cost the same one copy, so the sentence names only the larger unit.
+    let is_of_hosts = layout.witness().is_some() && budget.hosts > 0;
     let beginning = match budget.disks {
         0 => format!("Cannot afford to lose a {}", member_noun(layout)),
+        _ if is_of_hosts => format!("Can lose {}", counted(budget.hosts as u64, "host", "hosts")),
         count => format!("Can lose {}", members_text(layout, count)),
     };
     let ending = match budget {
@@ -149,7 +156,9 @@ pub(crate) fn budget_sentence(layout: &Layout, budget: Budget) -> String {
             ..
         } => ", and is read-only".to_owned(),
         _ if budget.writable_disks < budget.disks => ", but is then read-only".to_owned(),
-        Budget { hosts: 1.., .. } if are_disks => format!(" or {}", counted(budget.hosts as u64, "host", "hosts")),
+        Budget { hosts: 1.., .. } if are_disks && !is_of_hosts => {
+            format!(" or {}", counted(budget.hosts as u64, "host", "hosts"))
+        }
         _ => String::new(),
     };
     // The zone ends the budget's sentence, without a comma, because scripts match the sentence's beginning.
@@ -229,7 +238,7 @@ fn text_for_disks(layout: &Layout, tolerance: FailureTolerance) -> String {
 }
 
 /// The note that no host may be lost. The registry lives on all serving members, so it loses its majority with a host
-/// that has half of them.
+/// that has half of them. That does not hold beside a witness, where only three members vote (rule W4).
 fn host_note(layout: &Layout) -> Option<String> {
     let mut disks: BTreeMap<&str, usize> = BTreeMap::new();
     for member in layout.serving() {
@@ -242,7 +251,7 @@ fn host_note(layout: &Layout) -> Option<String> {
     if disks.len() == 1 {
         return are_disks.then(|| "All disks are in one host, whose loss takes all data.".to_owned());
     }
-    disks.retain(|_, count| *count * 2 >= all && are_disks);
+    disks.retain(|_, count| *count * 2 >= all && are_disks && !layout.has_witness());
     let Some(count) = disks.values().next() else {
         return Some("It cannot lose a whole host.".to_owned());
     };

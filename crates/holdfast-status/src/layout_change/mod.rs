@@ -1,8 +1,9 @@
 //! A change of the layout as an operator sees it: the request, its preview, and why it is refused.
 //! `copies`, `tolerance` and `traffic` compute parts of the preview, and `failure_sentence` also serves the status.
 //! `codes` reads requests for erasure codes, `auto` chooses one, and `conversion` previews them.
-//! `hosts` resolves names, and `shares` says how copies and fragments spread over the members. All functions here are
-//! pure. The core decides what is safe, and `health/moves.rs` reports the progress.
+//! `hosts` resolves names, and `shares` says how copies and fragments spread over the members. `witness` has the
+//! sentences for two servers and a witness. All functions here are pure.
+//! The core decides what is safe, and `health/moves.rs` reports the progress.
 
 mod auto;
 mod change_refusal;
@@ -22,6 +23,7 @@ mod take_over;
 mod tests;
 mod tolerance;
 mod traffic;
+mod witness;
 mod zones;
 
 use std::collections::BTreeMap;
@@ -54,6 +56,8 @@ pub(crate) use request::resolve_request;
 pub(crate) use shared_drives::{DriveGroups, SharedDrives};
 pub(crate) use take_over::check_take_over;
 pub(crate) use tolerance::bucket_codes;
+pub use witness::warning_beside_witness;
+pub(crate) use witness::{chunk_n, gets_new_witness};
 pub use zones::zone_rule_name;
 pub(crate) use zones::{is_second_zone_unenforced, zone_advice};
 
@@ -118,13 +122,11 @@ pub fn named_buckets(registry: &CachedRegistry) -> Vec<NamedBucket<'_>> {
 }
 
 /// The most copies of any bucket's chunks, before a joint layout and after it. Shares and bytes are counted for this
-/// N.
+/// N, which leaves a witness out.
 pub fn largest_n(layout: &Layout, buckets: &[NamedBucket<'_>]) -> [u8; 2] {
-    let each = buckets
-        .iter()
-        .map(|(_, row)| layout.n_of(layout.chunk_copies(row.copies())));
+    let each = buckets.iter().map(|(_, row)| chunk_n(layout, row.copies()));
     each.reduce(|most, n| [most[0].max(n[0]), most[1].max(n[1])])
-        .unwrap_or([N_DEFAULT; 2])
+        .unwrap_or_else(|| chunk_n(layout, N_DEFAULT.into()))
 }
 
 /// Counts the partitions of which each member is a home, before a joint layout and after it.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::layout::{ChangePreview, PlannedMove, PreviewedMember};
 use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, Member, MemberRole, N_ALL, QuorumsInUse};
-use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::bucket::{Copies, Versioning};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
 use holdfast_s3::limits::LOCKED_COPIES_MIN;
@@ -16,10 +16,11 @@ use super::copies::bucket_summary;
 use super::failure_sentence::{failure_sentence, tolerance_text};
 use super::refusal::{leaves_no_copy, member_noun, members_text};
 use super::tolerance::{bucket_codes, group_sizes, tolerances};
+use super::witness::full_members;
 use super::zones::{with_durable_zones, zone_advice};
 use super::{
-    NamedBucket, SharedDrives, largest_n, member_names, one_disk_warning, partition_counts, role_name, settings_text,
-    throttled_unit,
+    NamedBucket, SharedDrives, gets_new_witness, largest_n, member_names, one_disk_warning, partition_counts,
+    role_name, settings_text, throttled_unit,
 };
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::{bytes_text, copies_text, counted, duration_text, join_names};
@@ -42,6 +43,8 @@ pub(crate) struct PlannedChange<'a> {
     pub(crate) buckets: &'a [NamedBucket<'a>],
     /// The size of one copy of each bucket that is coded or whose N changes in `next`, if it could be counted.
     pub(crate) bucket_bytes: &'a BTreeMap<BucketId, u64>,
+    /// The size of one copy of all records, if a new witness needs them and they could be counted.
+    pub(crate) record_bytes: Option<u64>,
     pub(crate) quorums: &'a QuorumsInUse,
     pub(crate) code_facts: &'a CodeFacts,
     pub(crate) up: &'a BTreeSet<NodeId>,
@@ -108,7 +111,9 @@ impl PlannedChange<'_> {
                 .map(|partition| partition.0)
                 .collect(),
         };
-        preview.summary = self.summary(&preview, groups.iter().all(|group| group.partition_bytes.is_some()));
+        let is_size_known = groups.iter().all(|group| group.partition_bytes.is_some())
+            && (self.record_bytes.is_some() || !gets_new_witness(self.before, self.next));
+        preview.summary = self.summary(&preview, is_size_known);
         preview.summary.extend(zone_advice(&finished));
         preview.warnings = [
             of_buckets.concat(),
@@ -117,6 +122,7 @@ impl PlannedChange<'_> {
             Vec::from_iter(self.lock_warning()),
             self.warnings(&preview),
             self.host_warnings(),
+            self.witness_warnings(),
         ]
         .concat();
         preview
@@ -150,9 +156,8 @@ impl PlannedChange<'_> {
     fn balance(&self, counts: &BTreeMap<NodeId, [u64; 2]>) -> f64 {
         let capacity = |member: &Member| member.capacity_bytes.max(1) as f64;
         let held = |member: &Member| counts[&member.id][1] as f64;
-        let even = self.next.serving().map(held).sum::<f64>() / self.next.serving().map(capacity).sum::<f64>();
-        self.next
-            .serving()
+        let even = full_members(self.next).map(held).sum::<f64>() / full_members(self.next).map(capacity).sum::<f64>();
+        full_members(self.next)
             .map(|member| held(member) / capacity(member) / even)
             .fold(1.0, f64::max)
     }
@@ -195,12 +200,14 @@ impl PlannedChange<'_> {
             let sentence = failure_sentence(self.next, self.buckets, self.up, self.drives);
             lines.push(format!("With this setting: {sentence}"));
         }
-        // A change of only settings and codes needs no more lines here, because `conversion.rs` describes codes.
+        lines.extend(self.witness_summary());
+        let accepts_single_copies = |edit: &LayoutEdit| matches!(edit, LayoutEdit::AcceptSingleCopies(_));
+        // A change that moves no copies needs no more lines here, because `conversion.rs` describes codes.
         if self
             .change
             .edits
             .iter()
-            .all(|edit| is_setting(edit) || is_about_codes(edit))
+            .all(|edit| is_setting(edit) || is_about_codes(edit) || accepts_single_copies(edit))
         {
             return lines;
         }
@@ -232,7 +239,7 @@ impl PlannedChange<'_> {
         let [meanwhile, afterwards] = [preview.tolerates_meanwhile, preview.tolerates_afterwards]
             .map(|figures| tolerance_text(self.next, figures));
         lines.extend([format!("Meanwhile {meanwhile}."), format!("Afterwards {afterwards}.")]);
-        if preview.members_are_disks || !bucket_codes(self.next, self.buckets).is_empty() {
+        if preview.members_are_disks || self.next.has_witness() || !bucket_codes(self.next, self.buckets).is_empty() {
             let sentence = failure_sentence(&self.next.converted(), self.buckets, self.up, self.drives);
             lines.push(format!("Once all data have moved: {sentence}"));
         }
@@ -260,7 +267,8 @@ impl PlannedChange<'_> {
     fn shared_hosts_text(&self) -> Option<String> {
         let copies = self.next.homes_count(largest_n(self.next, self.buckets)[1]);
         let hosts = self.fewest_hosts(self.next);
-        (hosts < copies).then(|| {
+        // Beside a witness, `witness_warnings` names the host.
+        (hosts < copies && self.next.witness().is_none()).then(|| {
             format!(
                 "Copies will share a host: the {copies} copies of an object may lie on only {}.",
                 counted(hosts as u64, "host", "hosts")
@@ -330,13 +338,16 @@ impl PlannedChange<'_> {
 
     /// Warns if too few members are left for a code. Such a drain is refused, but not a dead one's removal (rule E8).
     fn empty_slot_warnings(&self) -> Vec<String> {
-        let [before, left] = [self.before, self.next].map(|layout| layout.serving().count());
+        let [before, left] = [self.before, self.next].map(|layout| full_members(layout).count());
         let codes = bucket_codes(self.next, self.buckets).into_keys();
         let too_wide = codes.filter(|code| left < before.min(code.width().into()));
+        let until = match self.next.witness() {
+            Some(_) => "they are converted to copies",
+            None => "you add more, or convert to a narrower code",
+        };
         let warning = |code: Code| {
             format!(
-                "The code {code} needs {}, and {left} will be left. Its objects lack fragments until you add \
-                 more, or convert to a narrower code.",
+                "The code {code} needs {}, and {left} will be left. Its objects lack fragments until {until}.",
                 members_text(self.next, code.width().into())
             )
         };
@@ -363,9 +374,13 @@ impl PlannedChange<'_> {
 
     fn warnings(&self, preview: &ChangePreview) -> Vec<String> {
         let ([_, n], mut warnings) = (largest_n(self.next, self.buckets), Vec::new());
-        let [copies_before, copies] = [self.before, self.next].map(|layout| layout.homes_count(n));
+        let of_chunks = Copies {
+            of_chunks: true,
+            ..n.into()
+        };
+        let [copies_before, copies] = [self.before, self.next].map(|layout| layout.homes_count(of_chunks));
         let [zones_before, zones] = [self.before, self.next].map(|layout| {
-            BTreeSet::from_iter(layout.serving().map(|member| member.zone.as_str()))
+            BTreeSet::from_iter(full_members(layout).map(|member| member.zone.as_str()))
                 .len()
                 .min(usize::from(n))
         });

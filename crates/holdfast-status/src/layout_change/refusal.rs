@@ -6,6 +6,7 @@ use holdfast_core::types::ids::{BucketId, NodeId, Partition};
 use holdfast_s3::encoding::time::iso_date;
 use http::StatusCode;
 
+use super::witness::witness_misfit;
 use super::{NamedBucket, member_names};
 use crate::layout_change::ChangeRefusal;
 use crate::wording::{copies_text, counted};
@@ -82,6 +83,7 @@ pub fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets: &[Name
         LayoutRefusal::TooFewMembers { code, serving } => too_few_members(layout, *code, *serving),
         LayoutRefusal::DrainBelowCode { code, left } => drain_below_code(layout, buckets, *code, *left),
         LayoutRefusal::CodeMisfit { bucket, code, cause } => code_misfit(buckets, *bucket, *code, cause),
+        LayoutRefusal::WitnessMisfit(misfit) => witness_misfit(layout, *misfit),
         LayoutRefusal::IsDown(node) => conflict(
             "member_down",
             &format!("{} is down, and cannot take data", name(node)),

@@ -51,6 +51,15 @@ pub(super) fn pair_replacements(
                 .any(|node| layout.is_serving(*node) && !up.contains(node));
         leaving.retain(|node| !up.contains(node) || (layout.is_serving(*node) && !keeps_working));
         let pairs = layout.pair_with_spares(&leaving, &Vec::from_iter(spares.iter().map(|spare| spare.id)));
+        if pairs.is_empty() && layout.witness().is_some_and(|witness| leaving == [witness]) {
+            return Err(ChangeRefusal::new(
+                StatusCode::CONFLICT,
+                "no_spare",
+                format!("no spare witness is up that could replace {}", asked.old),
+                "let a new witness join first (`holdfast cluster token`, then `holdfast server --witness`), or name \
+                 the spare that takes its place as a full member: `holdfast cluster replace OLD NEW`",
+            ));
+        }
         if pairs.is_empty() {
             return Err(no_spare(
                 &asked.old,

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::types::layout::{ChangeRequest, DEFAULT_COPIES_KEY, MemberReplacement, MemberUpdate};
-use holdfast_client::types::zones::ZoneTuning;
+use holdfast_client::types::zones::{ChangeWithZones, ZoneTuning};
 use holdfast_core::layout::{
-    Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, Member, MemberRole, N_ALL,
+    Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, Member, MemberRole, N_ALL, WitnessMisfit,
 };
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::NodeId;
@@ -19,6 +19,7 @@ use super::hosts::refuse_bare_host;
 use super::refusal::{explain_refusal, no_such_bucket};
 use super::replacement::pair_replacements;
 use super::take_over::is_take_over;
+use super::witness::witness_misfit;
 use super::zones::tuned_zones;
 use super::{NamedBucket, NamedMembers, member_names, members_named, stamp_text};
 use crate::layout_change::{ChangeRefusal, ChangeResult};
@@ -46,13 +47,13 @@ pub fn pin_request(request: &mut ChangeRequest, layout: &Layout, up: &BTreeSet<N
 
 /// Turns an operator's request into a layout change. `random` distinguishes two layouts forced without a majority.
 pub(crate) fn resolve_request(
-    request: &ChangeRequest,
-    zones: &ZoneTuning,
+    whole: &ChangeWithZones,
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
     up: &BTreeSet<NodeId>,
     random: u16,
 ) -> ChangeResult<LayoutChange> {
+    let request = &whole.change;
     let based_on = request.based_on.as_ref().ok_or_else(|| ChangeRefusal {
         reason: Some(ErrorReason::AdviceNamesRoute),
         ..ChangeRefusal::bad_request(
@@ -63,7 +64,8 @@ pub(crate) fn resolve_request(
     if *based_on != stamp_text(layout.stamp()) {
         return Err(explain_refusal(&LayoutRefusal::Outdated, layout, buckets));
     }
-    let takes_over = is_take_over(request) && *zones == ZoneTuning::default();
+    let takes_over =
+        is_take_over(request) && whole.zones == ZoneTuning::default() && whole.accept_single_copies.is_empty();
     if (request.give_up || request.force) && request.remove.is_empty() && !takes_over {
         return Err(ChangeRefusal::bad_request(
             "only the removal of a dead member can give up or be forced",
@@ -76,7 +78,7 @@ pub(crate) fn resolve_request(
             "give less, or turn it off",
         ));
     }
-    let mut edits = edits_of(request, zones, layout, up)?;
+    let mut edits = edits_of(whole, layout, up)?;
     let stays = |node: &NodeId| !edits.contains(&LayoutEdit::Remove(*node));
     let serving = layout.serving().map(|member| member.id).filter(stays);
     let down: Vec<NodeId> = serving.filter(|node| !up.contains(node)).collect();
@@ -94,6 +96,11 @@ pub(crate) fn resolve_request(
         )?);
     }
     edits.extend(code_edits(request, layout, buckets)?);
+    // While the first witness is being added, the core would accept a code, and drop it when the layout settles.
+    let sets_code = |edit: &LayoutEdit| matches!(edit, LayoutEdit::Code { choice, .. } if choice.code().is_some());
+    if layout.witness().is_some() && layout.old_witness().is_none() && edits.iter().any(sets_code) {
+        return Err(witness_misfit(layout, WitnessMisfit::Code));
+    }
     if edits.is_empty() && !takes_over {
         return Err(ChangeRefusal::bad_request(
             "the change is empty",
@@ -108,13 +115,9 @@ pub(crate) fn resolve_request(
     })
 }
 
-fn edits_of(
-    request: &ChangeRequest,
-    zones: &ZoneTuning,
-    layout: &Layout,
-    up: &BTreeSet<NodeId>,
-) -> ChangeResult<Vec<LayoutEdit>> {
+fn edits_of(whole: &ChangeWithZones, layout: &Layout, up: &BTreeSet<NodeId>) -> ChangeResult<Vec<LayoutEdit>> {
     use MemberRole::{Gone, Leaving, Serving, Spare};
+    let (request, zones) = (&whole.change, &whole.zones);
     let ids = |names: &[String], roles: &[MemberRole]| -> ChangeResult<BTreeSet<NodeId>> {
         let mut ids = BTreeSet::new();
         for name in names {
@@ -155,9 +158,20 @@ fn edits_of(
     edits.extend(ids(&request.add, &[Spare])?.into_iter().map(LayoutEdit::Add));
     for update in &request.set {
         for member in find_all(layout, &update.member, &[Serving, Spare])? {
-            edits.push(LayoutEdit::Update(updated_member(update, member)?));
+            let is_witness = whole.witness.get(&update.member).copied();
+            edits.push(LayoutEdit::Update(updated_member(update, is_witness, member)?));
         }
     }
+    let absent = ids(&whole.accept_single_copies, &[Serving])?;
+    if let Some(present) = absent.intersection(up).next() {
+        return Err(ChangeRefusal::new(
+            StatusCode::CONFLICT,
+            "member_up",
+            format!("{} is up, and takes its copies", member_names(layout, [*present])),
+            "name only the members of a server that is down, or run `holdfast recover`",
+        ));
+    }
+    edits.extend((!absent.is_empty()).then(|| LayoutEdit::AcceptSingleCopies(absent.into_iter().collect())));
     if request.move_bytes_per_s.is_some() || request.replace_after_s.is_some() || *zones != ZoneTuning::default() {
         let now = layout.settings();
         edits.push(LayoutEdit::Tune(LayoutSettings {
@@ -180,7 +194,7 @@ fn cancelling_edit(layout: &Layout) -> LayoutEdit {
     }
 }
 
-fn updated_member(update: &MemberUpdate, member: &Member) -> ChangeResult<Member> {
+fn updated_member(update: &MemberUpdate, is_witness: Option<bool>, member: &Member) -> ChangeResult<Member> {
     if let Some(zone) = &update.zone
         && (zone.is_empty()
             || zone.len() > ZONE_BYTES_MAX
@@ -203,6 +217,7 @@ fn updated_member(update: &MemberUpdate, member: &Member) -> ChangeResult<Member
     Ok(Member {
         zone: update.zone.as_ref().unwrap_or(&member.zone).clone(),
         capacity_bytes: update.capacity_bytes.unwrap_or(member.capacity_bytes),
+        is_witness: is_witness.unwrap_or(member.is_witness),
         ..member.clone()
     })
 }

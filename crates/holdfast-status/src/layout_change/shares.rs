@@ -15,6 +15,9 @@ use holdfast_core::wire::request::ObjectCount;
 use super::{NamedBucket, bucket_codes};
 use crate::wording::copies_text;
 
+/// What a record is assumed to take on a disk besides its body: its key, its metadata and its entry in the index.
+const RECORD_BYTES: u64 = 1 << 10;
+
 /// The bytes that each member stores for one byte of objects. Members that store none are absent.
 pub(crate) type MemberShares = BTreeMap<NodeId, f64>;
 
@@ -47,7 +50,7 @@ impl StorageForm {
     /// Guesses the storage form of most bytes, for callers without counts. Large buckets are the first to get a code.
     pub(crate) fn usual(layout: &Layout, buckets: &[NamedBucket<'_>]) -> Self {
         let code = bucket_codes(layout, buckets).into_keys().next_back();
-        code.map_or(Self::Copies(N_DEFAULT), Self::Coded)
+        code.map_or_else(|| Self::uncoded(layout, N_DEFAULT.into()), Self::Coded)
     }
 
     /// Whether a bucket's mean object is erasure coded or has `n` copies. Chunks of fewer than k blocks are not coded.
@@ -114,6 +117,12 @@ impl BucketBytes {
             sample.add(count.bytes / count.objects.max(1));
         }
         Self { count, sample }
+    }
+
+    /// Estimates one copy of the bucket's records, with the small bodies in them. Old versions are not counted.
+    pub(crate) fn record_bytes(&self) -> u64 {
+        let inline = self.sample.inline_bytes as f64 * self.count.objects as f64 / self.sample.objects as f64;
+        (inline as u64).min(self.count.bytes) + self.count.objects.saturating_mul(RECORD_BYTES)
     }
 
     /// Splits the bucket's bytes by storage form, given the form of large chunks. A sample may miss the few objects that

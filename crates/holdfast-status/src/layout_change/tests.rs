@@ -40,6 +40,7 @@ fn member(id: u64, name: &str, host: &str, zone: &str) -> Member {
         host: host.to_owned(),
         zone: zone.to_owned(),
         capacity_bytes: 1 << 40,
+        is_witness: false,
     }
 }
 
@@ -80,12 +81,9 @@ fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Va
             },
         )
     });
-    let ChangeWithZones {
-        change: mut request,
-        zones,
-    } = serde_json::from_value(request).unwrap();
-    pin_request(&mut request, before, up)?;
-    let change = &resolve_request(&request, &zones, before, buckets, up, 1)?;
+    let mut request: ChangeWithZones = serde_json::from_value(request).unwrap();
+    pin_request(&mut request.change, before, up)?;
+    let change = &resolve_request(&request, before, buckets, up, 1)?;
     let next = &before
         .changed(change, quorums)
         .map_err(|refusal| explain_refusal(&refusal, before, buckets))?;
@@ -95,6 +93,7 @@ fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Va
         next,
         buckets,
         bucket_bytes: &BTreeMap::from([(BucketId(1), 10 << 30)]),
+        record_bytes: None,
         quorums,
         code_facts: &CodeFacts::default(),
         up,
@@ -104,7 +103,7 @@ fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Va
     };
     let (mut preview, objects, bytes) = (planned.preview(), 100, 400 << 30);
     let counts = [("photos".to_owned(), ObjectCount { objects, bytes })];
-    planned.add_conversion(&mut preview, &request, &counts.into());
+    planned.add_conversion(&mut preview, &request.change, &counts.into());
     require_room(&preview)?;
     Ok(json!(preview))
 }

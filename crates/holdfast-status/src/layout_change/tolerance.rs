@@ -42,18 +42,23 @@ pub(super) fn tolerances(
     };
     let codes = bucket_codes(layout, buckets);
     let new = worst(1, &|partition, n| layout.new_homes(partition, n).to_vec());
-    let afterwards = codes.keys().fold(new, |worst, code| {
+    let after_move = codes.keys().fold(new, |worst, code| {
         let slots = layout.planned_slots(*code);
         let stripes = layout.partitions().map(|partition| slots.of(partition));
         with_stripes(layout, worst?, *code, stripes, up)
     });
+    // Beside a witness, the codes are converted to copies as the last part of the change (rule W2).
+    let (at_end, afterwards) = match layout.witness() {
+        Some(_) => (after_move, new),
+        None => (new, after_move),
+    };
     if !layout.is_joint() {
-        return [afterwards, afterwards];
+        return [after_move, afterwards];
     }
     let old = worst(0, &|partition, n| layout.old_homes(partition, n).collect());
     // Fragments stay in the old slots until the layout settles (rule E2).
     let in_use = layout.codes_in_use().filter(|code| codes.contains_key(code));
-    let meanwhile = in_use.fold(old.zip(new).map(|(old, new)| weaker(old, new)), |worst, code| {
+    let meanwhile = in_use.fold(old.zip(at_end).map(|(old, new)| weaker(old, new)), |worst, code| {
         let stripes = layout.partitions().map(|partition| layout.slots(partition, code));
         with_stripes(layout, worst?, code, stripes, up)
     });
@@ -64,10 +69,7 @@ pub(super) fn tolerances(
 /// buckets is judged by the bucket that it would create.
 pub(crate) fn bucket_codes(layout: &Layout, buckets: &[NamedBucket<'_>]) -> BTreeMap<Code, u8> {
     let mut codes = BTreeMap::new();
-    let by_default = Copies {
-        bucket: None,
-        n: N_DEFAULT,
-    };
+    let by_default = Copies::from(N_DEFAULT);
     let rows = buckets
         .iter()
         .map(|(_, row)| (row.copies(), settings_in(layout, *row)[1].w));

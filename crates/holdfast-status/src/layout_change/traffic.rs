@@ -6,11 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::layout::MemberRole;
+use holdfast_core::layout::{DEFAULT_COPIES, MemberRole};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
 
-use super::{NamedBucket, PlannedChange, largest_n, partition_counts};
+use super::{NamedBucket, PlannedChange, chunk_n, largest_n, partition_counts};
 use crate::layout_change::shares::StorageForm;
 
 /// A group of buckets whose data move in the same way.
@@ -42,8 +42,8 @@ impl PlannedChange<'_> {
             }
             match self.next.n_of(self.next.chunk_copies(row.copies())) {
                 [old, new] if old == new => others.push((name, *row)),
-                n => groups.push(BucketGroup {
-                    n,
+                _ => groups.push(BucketGroup {
+                    n: chunk_n(self.next, row.copies()),
                     code: None,
                     partition_bytes: self
                         .bucket_bytes
@@ -73,6 +73,7 @@ impl PlannedChange<'_> {
             .members
             .iter()
             .filter(|(node, space)| !space.is_refilling && self.before.role(**node) != Some(MemberRole::Spare))
+            .filter(|(node, _)| !self.before.is_witness(**node) && self.before.old_witness() != Some(**node))
             .filter_map(|(node, space)| Some((*node, space.stored_bytes?)))
             .collect();
         let partitions = |n| -> u64 {
@@ -119,7 +120,27 @@ impl PlannedChange<'_> {
                 }
             }
         }
+        self.add_record_transfers(&mut transfers);
         transfers
+    }
+
+    /// Estimates what a new witness receives: the records of each partition of which it is no home yet (rule W1).
+    fn add_record_transfers(&self, transfers: &mut MemberTransfers) {
+        let Some(witness) = self.next.witness() else { return };
+        let partition_bytes = self
+            .record_bytes
+            .unwrap_or(0)
+            .div_ceil(self.next.partition_count() as u64);
+        for partition in self.before.partitions() {
+            let old: Vec<NodeId> = self.before.old_homes(partition, DEFAULT_COPIES).collect();
+            if !old.contains(&witness)
+                && let Some(from) = old.iter().find(|home| self.up.contains(*home))
+            {
+                let (partitions, bytes) = transfers.entry((*from, witness)).or_default();
+                partitions.insert(partition);
+                *bytes += partition_bytes;
+            }
+        }
     }
 
     /// Estimates the transfers of fragments. A new home fetches its fragment from the slot's last member, or without

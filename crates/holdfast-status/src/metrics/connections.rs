@@ -48,6 +48,7 @@ mod tests {
             zone: String::new(),
             host: host.to_owned(),
             capacity_bytes: 1,
+            is_witness: false,
         };
         let layout = Layout::new([(1, "a"), (2, "a"), (3, "b")].map(member).into(), 0);
         let peer = |id| PeerStatus {

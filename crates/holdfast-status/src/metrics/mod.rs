@@ -15,6 +15,7 @@ mod process;
 mod replication;
 mod store;
 mod users;
+mod witness;
 mod zones;
 
 use std::collections::BTreeMap;
@@ -93,6 +94,7 @@ async fn anonymous_page(
     write_health(&mut page, &view, &health);
     write_members(&mut page, &view, &health);
     disks::write(&mut page, &health);
+    witness::write(&mut page, &health);
     if let Some(room) = watch.room(&health, &[]) {
         page.single(
             "holdfast_room_bytes",

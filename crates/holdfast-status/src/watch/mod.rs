@@ -5,7 +5,7 @@
 //! cluster.
 //!
 //! One `task` per process does this, with the datagrams of `messages`. `reports` collects the members'
-//! reports, to which `disks`, `master_key` and `move_meter` contribute, and
+//! reports, to which `disks`, `master_key`, `move_meter` and `witness` contribute, and
 //! `event_history` keeps recent events. Without clients the task only records recent events. `top` and
 //! `overview` ask the members for their load, and `maintenance` ends forgotten marks. No other part of the node
 //! depends on this module.
@@ -22,6 +22,7 @@ mod reports;
 mod sizes;
 mod task;
 mod top;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -82,12 +83,13 @@ struct PeerReports {
     /// The load figures that members could not save to the usage history.
     load_unsaved: Vec<UnsavedLoad>,
     size_samples: sizes::SizeSamples,
+    witness_fill: witness::FillMeter,
 }
 
 /// The watch service of this process.
 pub struct ClusterWatch {
     state: Arc<WatchState>,
-    tasks: [AbortHandle; 4],
+    tasks: [AbortHandle; 5],
 }
 
 /// State shared by the watch task and the connected clients.
@@ -107,6 +109,8 @@ pub struct WatchState {
     certificate: CurrentCertificate,
     disks: HostDisks,
     wake: Notify,
+    /// Signals that a member has gone down or come up.
+    members_changed: Notify,
     began: Instant,
 }
 
@@ -131,6 +135,7 @@ impl ClusterWatch {
             certificate,
             disks,
             wake: Notify::new(),
+            members_changed: Notify::new(),
             began: Instant::now(),
         });
         let task = tokio::spawn(task::run(Arc::clone(&state), sessions)).abort_handle();
@@ -141,6 +146,7 @@ impl ClusterWatch {
             usage,
             tokio::spawn(maintenance::run(Arc::clone(&state))).abort_handle(),
             tokio::spawn(master_key::run(Arc::clone(&state))).abort_handle(),
+            tokio::spawn(witness::run(Arc::clone(&state))).abort_handle(),
         ];
         Self { state, tasks }
     }

@@ -284,6 +284,8 @@ impl WatchState {
         let (layout, progress) = (node.layout(), node.move_progress());
         let moves = self.reports().members.moves.read(&layout, progress, Instant::now());
         let pieces = node.piece_stats();
+        // Beside a witness, only a chunk that was accepted with a single copy has a hint (rule W3).
+        let single_copies = Some(pieces.hinted).filter(|count| *count > 0 && layout.old_witness().is_some());
         let pieces = self.reports().members.pieces.read(pieces, Instant::now());
         raise_losses(&self.backend, node);
         raise_unreachable(&self.backend.conditions, node);
@@ -315,6 +317,8 @@ impl WatchState {
             idle_list: hash_of(&self.own_idle_disks()),
             moves: Some(moves),
             pieces,
+            single_copies,
+            witness_bytes_per_s: self.witness_bytes_per_s(view),
             conditions: self.backend.conditions.all(),
             disk_bytes: node
                 .disk()

@@ -43,7 +43,7 @@ impl WatchState {
         }
     }
 
-    pub(super) fn with_samples(&self, counts: &[(String, ObjectCount)]) -> Vec<(String, BucketBytes)> {
+    pub(crate) fn with_samples(&self, counts: &[(String, ObjectCount)]) -> Vec<(String, BucketBytes)> {
         let reports = self.reports();
         let sample = |name| reports.size_samples.get(name).map(|(_, sample)| sample.clone());
         Vec::from_iter(

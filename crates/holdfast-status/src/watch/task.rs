@@ -15,6 +15,7 @@ use serde_json::Value;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::messages::{REQUESTS_MAX, WatchMessage, request};
+use super::witness::changes_who_is_up;
 use super::{SignOuts, WatchState, frame};
 use crate::json::events::EventFormatter;
 use crate::stats::requests::{RequestStats, request_stats};
@@ -176,6 +177,9 @@ impl WatchTask {
     }
 
     fn happened(&mut self, notices: EventNotice) {
+        if changes_who_is_up(&notices) {
+            self.state.members_changed.notify_one();
+        }
         if self.is_wanted() {
             self.events += 1;
             if self.events <= EVENTS_PER_TICK {

@@ -214,6 +214,10 @@ impl Storage for BufferedStore {
         self.engine.is_full()
     }
 
+    fn is_nearly_full(&self) -> bool {
+        self.engine.is_nearly_full()
+    }
+
     fn is_exhausted(&self) -> bool {
         self.engine.is_exhausted()
     }

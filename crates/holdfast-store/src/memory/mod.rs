@@ -101,6 +101,7 @@ pub struct MemoryStore {
     reads: Arc<ReadCounts>,
     /// The length of a checksummed block, or `None` for the default [`BLOCK_BYTES`].
     block_bytes: Option<u32>,
+    nearly_full: bool,
     full: bool,
     exhausted: bool,
 }
@@ -161,6 +162,11 @@ impl MemoryStore {
         self.full = full;
     }
 
+    /// Sets whether the disk has only the space left that a witness keeps for records.
+    pub const fn set_nearly_full(&mut self, nearly_full: bool) {
+        self.nearly_full = nearly_full;
+    }
+
     /// Syncs all batches and completes all chunk operations without faults, as a disk without load
     /// does.
     pub fn take_events(&mut self) -> Vec<StoreEvent> {
@@ -209,6 +215,10 @@ impl Storage for MemoryStore {
 
     fn is_full(&self) -> bool {
         self.full
+    }
+
+    fn is_nearly_full(&self) -> bool {
+        self.full || self.nearly_full
     }
 
     fn is_exhausted(&self) -> bool {

@@ -81,6 +81,8 @@ pub struct ServerConfig {
     pub host: String,
     /// The capacity that this node declares. `None` means the size of the disk.
     pub capacity_bytes: Option<u64>,
+    /// Whether this node joins as a witness, and has the limits of one. What a member is, only the layout says (rule W1).
+    pub is_witness: bool,
     pub s3_bind: SocketAddr,
     pub rest_bind: SocketAddr,
     pub node_bind: SocketAddr,

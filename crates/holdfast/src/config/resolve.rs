@@ -77,6 +77,7 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
     let config = ServerConfig {
         data: directories[0].clone(),
         metadata: metadata::place(settings.metadata.as_deref(), &directories)?,
+        is_witness: is_witness(&settings, &directories)?,
         directories,
         worker: None,
         allow_shared_disk: settings.allow_shared_disk == Some(true),
@@ -148,6 +149,16 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
     };
     worker::check_ports(&config)?;
     Ok(config)
+}
+
+fn is_witness(settings: &NodeSettings, directories: &[PathBuf]) -> Result<bool, Failure> {
+    match (settings.witness, directories.len()) {
+        (Some(true), count @ 2..) => Err(Failure::usage(
+            format!("a witness has one data directory, and --data names {count}"),
+            "give --data one directory, or leave --witness out",
+        )),
+        (witness, _) => Ok(witness == Some(true)),
+    }
 }
 
 fn disk_timeout(settings: &NodeSettings) -> Duration {

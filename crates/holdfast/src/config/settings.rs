@@ -111,6 +111,12 @@ pub struct NodeSettings {
     /// With several directories, that of each. Once the node has joined, use `holdfast cluster set`.
     #[arg(long, env = "HOLDFAST_CAPACITY", value_name = "SIZE", help_heading = "This host")]
     pub capacity: Option<ByteSize>,
+    /// Be the witness of two servers: vote, and hold all metadata and small objects, but no share of the large ones
+    ///
+    /// A witness has one directory, and its default limits suit 256 MiB of memory. Once the node has joined, use
+    /// `holdfast cluster set`.
+    #[arg(long, env = "HOLDFAST_WITNESS", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "This host")]
+    pub witness: Option<bool>,
 
     /// IP address that all three ports listen on; :: for all interfaces [default: 127.0.0.1]
     #[arg(long, env = "HOLDFAST_BIND", value_name = "IP", help_heading = "Addresses")]
@@ -398,7 +404,7 @@ pub struct NodeSettings {
     pub scrub_every_s: Option<u64>,
 
     /// Client connections at a time, on both ports together [default: 16384, or what open files and
-    /// memory allow]
+    /// memory allow; 256 on a witness]
     ///
     /// Several directories divide this limit among them, and the two below.
     #[arg(
@@ -409,11 +415,11 @@ pub struct NodeSettings {
     )]
     pub connections_max: Option<u64>,
     /// Memory for large bodies on their way in and out, for example 1GiB [default: a quarter of the
-    /// machine's, at least 64MiB, at most 2GiB for each process]
+    /// machine's, at least 64MiB, at most 2GiB for each process; 48MiB on a witness]
     #[arg(long, env = "HOLDFAST_BODY_MEMORY", value_name = "SIZE", help_heading = "Limits")]
     pub body_memory: Option<ByteSize>,
     /// Memory for the cache of metadata and small objects, for example 256MiB [default: 1/128 of the
-    /// machine's, 8MiB to 2GiB]
+    /// machine's, 8MiB to 2GiB; 8MiB on a witness]
     #[arg(long, env = "HOLDFAST_CACHE_MEMORY", value_name = "SIZE", help_heading = "Limits")]
     pub cache_memory: Option<ByteSize>,
     /// Seconds for which a client may take no bytes of a response before it is cut off, from 1 to a week
@@ -497,6 +503,7 @@ impl NodeSettings {
             zone: self.zone.or(other.zone),
             host: self.host.or(other.host),
             capacity: self.capacity.or(other.capacity),
+            witness: self.witness.or(other.witness),
             bind: self.bind.or(other.bind),
             s3_bind: self.s3_bind.or(other.s3_bind),
             rest_bind: self.rest_bind.or(other.rest_bind),

@@ -16,7 +16,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Command};
-use holdfast_core::layout::MEMBERS_MAX;
+use holdfast_core::layout::{COPIES_BESIDE_WITNESS, MEMBERS_MAX};
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::secret_file::write_secret;
 use holdfast_terminal::random_text::random_text;
@@ -38,9 +38,12 @@ pub struct DevState {
     /// The format version of `dev.json`.
     pub version: u32,
     pub nodes: usize,
-    /// The number of data directories of each node.
+    /// The number of data directories of each node but a witness.
     #[serde(default = "one_disk")]
     pub disks: usize,
+    /// The numbers of the nodes that are started as witnesses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub witnesses: Vec<usize>,
     /// The S3 port of node 0.
     pub port_base: u16,
     /// Whether the S3 and REST ports use TLS.
@@ -76,6 +79,7 @@ impl DevState {
             version: 1,
             nodes,
             disks: 1,
+            witnesses: Vec::new(),
             port_base,
             tls,
             unsafe_no_sync,
@@ -95,6 +99,23 @@ impl DevState {
         Ok(Self { disks, ..self })
     }
 
+    /// Makes the last node a witness.
+    pub fn with_witness(self) -> Result<Self, Failure> {
+        if self.nodes <= COPIES_BESIDE_WITNESS {
+            return Err(Failure::usage(
+                "a witness needs two other nodes",
+                "choose --nodes 3 or more, or leave --witness out",
+            ));
+        }
+        let witnesses = vec![self.nodes - 1];
+        Ok(Self { witnesses, ..self })
+    }
+
+    /// Whether each node is a host of its own. Otherwise all have one host, and share its throttle for moving data.
+    pub const fn are_nodes_hosts(&self) -> bool {
+        self.disks > 1 || !self.witnesses.is_empty()
+    }
+
     /// Adds settings for every node, each as `KEY=VALUE`.
     pub fn with_settings(mut self, written: &[String]) -> Result<Self, Failure> {
         for setting in written {
@@ -106,6 +127,12 @@ impl DevState {
                     "write --set KEY=VALUE; docs/reference/settings.md has the keys in its column `file key`",
                 )
             })?;
+            if toml::from_str::<NodeSettings>(&line).is_ok_and(|set| set.witness.is_some()) {
+                return Err(Failure::usage(
+                    "--set applies to every node, and only one can be the witness",
+                    "give --witness instead",
+                ));
+            }
             self.settings.push(line);
         }
         Ok(self)
@@ -242,8 +269,15 @@ impl DevCluster {
     }
 
     /// Adds one node to the test cluster's description, and returns its number.
-    pub fn grow(&mut self) -> Result<usize, Failure> {
+    pub fn grow(&mut self, is_witness: bool) -> Result<usize, Failure> {
         check_size(self.state.nodes + 1, self.state.disks, self.state.port_base)?;
+        if is_witness && !self.state.are_nodes_hosts() {
+            return Err(Failure::usage(
+                "the nodes of this cluster share one host, so a witness would not help it survive the loss of a host",
+                "start a new cluster with --witness or --disks in another --data",
+            ));
+        }
+        self.state.witnesses.extend(is_witness.then_some(self.state.nodes));
         self.state.nodes += 1;
         Ok(self.state.nodes - 1)
     }
@@ -262,13 +296,15 @@ impl DevCluster {
         let first = usize::from(self.state.port_base) + ports_per_node(self.state.disks) * index;
         // `check_size` has checked that all ports fit.
         let first = u16::try_from(first).unwrap_or_default();
+        let is_witness = self.state.witnesses.contains(&index);
         DevNode {
             index,
             dir: self.dir.join(format!("node-{index}")),
             s3_port: first,
             rest_port: first + 1,
             node_port: first + 2,
-            disk_count: self.state.disks,
+            disk_count: if is_witness { 1 } else { self.state.disks },
+            is_witness,
         }
     }
 
@@ -380,6 +416,24 @@ mod tests {
         };
         assert_eq!([4, 5, 12, 85].map(second_s3_port), [9010, 9020, 9030, 9180]);
         assert!([0, 86, usize::MAX].into_iter().all(|disks| state(disks).is_err()));
+    }
+
+    #[test]
+    fn a_witness_needs_two_other_hosts_and_is_no_setting_for_all() {
+        let state = |nodes| DevState::new(nodes, 9000, false, false).expect("valid");
+        assert!(state(2).with_witness().is_err());
+        assert!(state(3).with_settings(&["witness=true".to_owned()]).is_err());
+        let grown = |state, is_witness| {
+            let mut cluster = DevCluster {
+                dir: "/x".into(),
+                state,
+            };
+            cluster.grow(is_witness).ok().map(|_| cluster.state.witnesses)
+        };
+        assert_eq!(grown(state(3), true), None);
+        let with_witness = || state(3).with_witness().expect("fits");
+        assert_eq!(grown(with_witness(), false), Some(vec![2]));
+        assert_eq!(grown(with_witness(), true), Some(vec![2, 3]));
     }
 
     #[test]

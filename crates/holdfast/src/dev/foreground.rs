@@ -120,6 +120,9 @@ fn reopen(cluster: DevCluster, args: &StartArgs) -> Result<DevCluster, Failure> 
     if args.disks.is_some_and(|disks| disks != state.disks) {
         return mismatch("disks on each node:", state.disks.to_string());
     }
+    if args.witness && state.witnesses.is_empty() {
+        return mismatch("no witness:", "it was created without --witness".to_owned());
+    }
     if args.port_base.is_some_and(|port| port != state.port_base) {
         return mismatch("the port base", state.port_base.to_string());
     }
@@ -153,6 +156,7 @@ fn create_cluster(dir: &Path, args: &StartArgs) -> Result<DevCluster, Failure> {
     )?
     .with_disks(args.disks.unwrap_or(1))?
     .with_settings(&args.set)?;
+    let state = if args.witness { state.with_witness()? } else { state };
     let cluster = DevCluster::create(dir, state)?;
     if cluster.state.tls {
         certificate::write(&cluster.dir.join("tls"))?;
@@ -208,10 +212,12 @@ fn print_ready(
     };
     let mut lines = vec![match state.disks {
         1 => format!("{} nodes ready", nodes.len()),
-        disks => format!("{} nodes ready, each with {disks} disks", nodes.len()),
+        disks if state.witnesses.is_empty() => format!("{} nodes ready, each with {disks} disks", nodes.len()),
+        disks => format!("{} nodes ready, each server with {disks} disks", nodes.len()),
     }];
     for ((node, s3), (rest, pid)) in nodes.iter().zip(&s3).zip(rest.iter().zip(pids)) {
-        lines.push(format!("  {:8}  S3 {s3}   REST {rest}   pid {pid}", node.name()));
+        let kind = if node.is_witness { "   witness" } else { "" };
+        lines.push(format!("  {:8}  S3 {s3}   REST {rest}   pid {pid}{kind}", node.name()));
     }
     lines.extend(console.map(|url| format!("console      {url}")));
     lines.push(format!("access key   {}", state.access_key));

@@ -58,6 +58,9 @@ pub enum DevCommand {
     AddNode {
         #[command(flatten)]
         data: DataArgs,
+        /// Start a spare witness
+        #[arg(long)]
+        witness: bool,
     },
     /// Show which nodes run and are ready
     Status {
@@ -83,6 +86,9 @@ pub struct StartArgs {
     /// With several, each node is a host of its own, and its disks are DIR/node-I/data/d1, d2 and so on.
     #[arg(long, value_name = "N")]
     pub disks: Option<usize>,
+    /// Make the last node a witness, with one disk. Each node is then a host of its own
+    #[arg(long)]
+    pub witness: bool,
     /// Directory of the cluster. Without it, a temporary directory is used and removed at the end
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
@@ -119,7 +125,7 @@ pub fn run(dev: DevArgs, json: bool) -> Result<(), Failure> {
         Some(DevCommand::StartNode { node, data, disk_lost }) => {
             runtime.block_on(start::one(&data.data, node, disk_lost, json))
         }
-        Some(DevCommand::AddNode { data }) => runtime.block_on(start::further(&data.data, json)),
+        Some(DevCommand::AddNode { data, witness }) => runtime.block_on(start::further(&data.data, witness, json)),
         Some(DevCommand::Status { data }) => runtime.block_on(status::run(&data.data, json)),
     }
 }

@@ -17,6 +17,8 @@ pub struct DevNode {
     /// The node port of the node's first disk.
     pub node_port: u16,
     pub disk_count: usize,
+    /// Whether the node is started with `--witness`.
+    pub is_witness: bool,
 }
 
 /// A data directory of a node. Each is a member of the cluster.
@@ -100,10 +102,14 @@ impl DevNode {
         let state = &cluster.state;
         let disks = self.disks();
         let paths: Vec<String> = disks.iter().map(|disk| disk.path.to_string_lossy().into()).collect();
-        let (data, host) = match &paths[..] {
-            // Nodes with one disk all get the same host, so that they share one throttle for moving data.
-            [only] => (text("data", only), "localhost".to_owned()),
-            _ => (format!("data = {}", toml::Value::from(paths)), self.name()),
+        let data = match &paths[..] {
+            [only] => text("data", only),
+            _ => format!("data = {}", toml::Value::from(paths)),
+        };
+        let host = if state.are_nodes_hosts() {
+            self.name()
+        } else {
+            "localhost".to_owned()
         };
         let mut lines = vec![
             "# Written by `holdfast dev`.".to_owned(),
@@ -124,8 +130,14 @@ impl DevNode {
         if self.disk_count > 1 {
             lines.push("allow_shared_disk = true".to_owned());
         }
+        if self.is_witness {
+            lines.push("witness = true".to_owned());
+        }
         match part {
-            BootstrapRole::Founder => lines.push(format!("found = {}", state.nodes * state.disks)),
+            BootstrapRole::Founder => {
+                let members: usize = (0..state.nodes).map(|index| cluster.node(index).disk_count).sum();
+                lines.push(format!("found = {members}"));
+            }
             BootstrapRole::Joiner { founder, token } => {
                 lines.push(text("join", &format!("127.0.0.1:{founder}")));
                 lines.push(text("token", token));
@@ -181,6 +193,24 @@ mod tests {
         assert_eq!((&worker.data, worker.node_bind.port()), (&disk.path, disk.node_port));
         assert_eq!(worker.host, "node-1");
         assert_eq!(worker.worker.expect("a worker").rest_bind.port(), disk.rest_port);
+    }
+
+    #[test]
+    fn the_last_node_is_a_witness_with_one_disk_and_each_node_is_a_host() {
+        for (disks, founded_by) in [(1, 3), (6, 13)] {
+            let state = DevState::new(3, 9000, false, false).and_then(|state| state.with_disks(disks)?.with_witness());
+            let cluster = DevCluster {
+                dir: "/x".into(),
+                state: state.expect("valid"),
+            };
+            for (index, is_witness, directories) in [(0, false, disks), (1, false, disks), (2, true, 1)] {
+                let text = cluster.node(index).config_text(&cluster, &BootstrapRole::Founder);
+                assert!(text.contains(&format!("found = {founded_by}\n")), "{text}");
+                let config = crate::config::resolve(toml::from_str(&text).expect("reads back")).expect("valid");
+                assert_eq!((config.is_witness, config.directories.len()), (is_witness, directories));
+                assert_eq!(config.host, format!("node-{index}"));
+            }
+        }
     }
 
     #[test]

@@ -92,16 +92,21 @@ pub async fn one(dir: &Path, index: usize, disk_lost: Option<LostDiskAction>, js
 }
 
 /// `dev add-node`: starts one more node, which joins as a spare.
-pub async fn further(dir: &Path, json: bool) -> Result<(), Failure> {
+pub async fn further(dir: &Path, is_witness: bool, json: bool) -> Result<(), Failure> {
     let lock = DevLock::take(&DevCluster::existing(dir)?.dir)?;
     let mut cluster = DevCluster::existing(dir)?;
-    let index = cluster.grow()?;
+    let index = cluster.grow(is_witness)?;
     let node = cluster.node(index);
     check_ports(&node)?;
     let started = start_node(&cluster, node.clone(), &mut None, None).await?;
     cluster.save()?;
     report_when_ready(&cluster, started, lock, json).await?;
-    if !json {
+    if !json && is_witness {
+        let name = node.name();
+        eprintln!(
+            "It is a spare witness. To use it: holdfast cluster add {name}, or holdfast cluster replace WITNESS {name}"
+        );
+    } else if !json {
         eprintln!("It is a spare. To give it data: holdfast cluster add {}", node.name());
     }
     Ok(())

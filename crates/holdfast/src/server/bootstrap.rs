@@ -17,7 +17,7 @@ use crate::advice::AdvisedError;
 use crate::config::{BootstrapMode, LostDiskAction, ServerConfig};
 use crate::server::data_dir::DataDir;
 use crate::server::worker::{NodeProgress, Worker};
-use crate::server::{JOIN_TOKEN_FILE, NodeListener, admission, secrets, supervisor};
+use crate::server::{JOIN_TOKEN_FILE, NodeListener, admission, secrets, supervisor, witness};
 
 /// A new cluster has 2¹⁰ partitions: balanced to a percent with ten nodes, and few enough for any message (rule L1).
 const PARTITION_BITS: u8 = 10;
@@ -30,6 +30,7 @@ pub async fn bootstrap(
     worker: Option<&Worker>,
 ) -> Result<NodeIdentity, Failure> {
     check_no_store(config)?;
+    witness::check_founding(config)?;
     let description = describe(config, data_dir.disk_bytes());
     let data = data_dir.path().to_owned();
     if !matches!(
@@ -212,6 +213,7 @@ pub fn moved_addresses(identity: &NodeIdentity, config: &ServerConfig) -> Option
 
 /// Makes the checks of founding and joining that need neither the disk nor another node.
 pub fn check_settings(config: &ServerConfig) -> Result<(), Failure> {
+    witness::check_founding(config)?;
     let size = match config.bootstrap {
         BootstrapMode::Found { members, .. } => Founder::check_size(members as usize),
         _ => Ok(()),
@@ -229,6 +231,7 @@ fn describe(config: &ServerConfig, disk_bytes: u64) -> NodeDescription {
         zone: config.zone.clone(),
         host: config.host.clone(),
         capacity_bytes: config.capacity_bytes.unwrap_or(disk_bytes),
+        is_witness: config.is_witness,
     }
 }
 
@@ -254,7 +257,8 @@ fn encode_cluster(
         } else {
             cluster
         };
-        Ok(if all_know_zones() {
+        // No member of an earlier release can start beside a witness, so all will know zones.
+        Ok(if all_know_zones() || cluster.layout.has_witness() {
             cluster.counting_zones()
         } else {
             cluster

@@ -142,6 +142,7 @@ pub fn text(config: &ServerConfig) -> String {
                 .map_or("the cluster's own".to_owned(), |key| key.id.clone()),
         ),
     ]);
+    lines.extend(config.is_witness.then(|| ("witness", true.to_string())));
     lines.extend(config.first_buckets.iter().map(|name| ("first_bucket", name.clone())));
     lines.extend(config.first_key.iter().map(|key| ("first_access_key", key.id.clone())));
     if config.tls_auto {

@@ -5,7 +5,7 @@
 //! docs/reference/limits.md says what a client meets at each.
 //!
 //! The workers of a launcher divide the machine's memory and connections equally (rule K5). Open files are limited for
-//! each process, so they are not divided.
+//! each process, so they are not divided. A witness has fixed, small defaults instead.
 //!
 //! **Weak:** the share of an idle directory stays unused.
 
@@ -17,6 +17,7 @@ use holdfast_terminal::input::byte_size::show_bytes;
 use tracing::{info, warn};
 
 use crate::config::ServerConfig;
+use crate::server::witness;
 
 /// The default limit on client connections, on a machine with plenty of open files and memory.
 const CONNECTIONS_MAX: u64 = 16_384;
@@ -100,10 +101,15 @@ impl ProcessLimits {
 /// The memory for bodies and for the cache that this machine would get without a setting.
 pub fn default_memory_bytes(config: &ServerConfig) -> (u64, u64) {
     let machine = ProcessLimits::of_this_process(0);
-    (
-        body_bytes(machine, config.directories.len() as u64),
-        cache_bytes(machine),
-    )
+    default_memory(machine, config, config.directories.len() as u64)
+}
+
+fn default_memory(machine: ProcessLimits, config: &ServerConfig, process_count: u64) -> (u64, u64) {
+    if config.is_witness {
+        (witness::BODY_BYTES, *CACHE_BYTES.start())
+    } else {
+        (body_bytes(machine, process_count), cache_bytes(machine))
+    }
 }
 
 /// A warning if `--cache-memory` is below 1 MiB, or above half of the available memory.
@@ -172,9 +178,12 @@ pub fn choose(config: &ServerConfig, files_max: u64) -> ClientLimits {
     bounds
 }
 
-/// The threads of a worker's runtime. `None` for any other process, which keeps tokio's default.
+/// The threads of the runtime of a worker or a witness. `None` for any other process, which keeps tokio's default.
 pub fn runtime_threads(config: &ServerConfig) -> Option<usize> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    if config.is_witness {
+        return Some(cores.min(witness::THREADS_MAX));
+    }
     Some(worker_threads(cores, config.worker.as_ref()?.count))
 }
 
@@ -193,13 +202,15 @@ fn share_of(machine: ProcessLimits, config: &ServerConfig) -> ClientLimits {
     let members = if count > 1 { MEMBERS_MAX as u64 } else { MEMBERS_ASSUMED };
     let connections_max = match config.connections_max {
         Some(configured) => configured.div_ceil(count),
+        None if config.is_witness => default_connections(machine).min(witness::CONNECTIONS_MAX),
         None => (default_connections(machine) / count).max(CONNECTIONS_MIN),
     };
+    let (body_bytes, cache_bytes) = default_memory(machine, config, count);
     ClientLimits {
         connections_max: connections(machine, connections_max, FILES_PER_MEMBER * members),
-        body_bytes_max: config.body_memory_bytes.unwrap_or_else(|| body_bytes(machine, count)) / count,
+        body_bytes_max: config.body_memory_bytes.unwrap_or(body_bytes) / count,
         store: StoreLimits {
-            cache_bytes: config.cache_memory_bytes.unwrap_or_else(|| cache_bytes(machine)) / count,
+            cache_bytes: config.cache_memory_bytes.unwrap_or(cache_bytes) / count,
             table_files_max: table_files(machine) as usize,
         },
     }
@@ -319,6 +330,22 @@ mod tests {
         let chosen = "connections_max = 80\nbody_memory = '1GiB'\ncache_memory = '2GiB'";
         assert_eq!(share(chosen, 8 * GIB), (10, 128, 256));
         assert_eq!([1, 6, 8, 32].map(|cores| worker_threads(cores, 12)), [1, 1, 2, 6]);
+    }
+
+    #[test]
+    fn a_witness_stays_small_on_a_large_machine_unless_its_limits_are_set() {
+        let limits = |lines: &str| {
+            let config = resolve(toml::from_str(&format!("witness = true\n{lines}")).expect("settings"));
+            let limits = share_of(machine(65_536, 64 * GIB), &config.expect("valid"));
+            (
+                limits.connections_max,
+                limits.body_bytes_max >> 20,
+                limits.store.cache_bytes >> 20,
+            )
+        };
+        assert_eq!(limits(""), (256, 48, 8));
+        let chosen = "connections_max = 900\nbody_memory = '1GiB'\ncache_memory = '2GiB'";
+        assert_eq!(limits(chosen), (900, 1_024, 2_048));
     }
 
     #[test]

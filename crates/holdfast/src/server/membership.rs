@@ -9,6 +9,7 @@ use tracing::{error, info};
 
 use crate::advice::AdvisedError;
 use crate::server::signals::Signals;
+use crate::server::witness;
 
 /// Logs the command that puts a spare to use.
 pub fn log_next_step(node: &RunningNode) {
@@ -28,7 +29,12 @@ pub fn log_next_step(node: &RunningNode) {
     let is_former_self =
         |member: &&Member| member.name == node.identity().name || same_address(address(member), address(own));
     let name = quote(&own.name);
-    match layout.serving().find(is_former_self) {
+    let former = layout.serving().find(is_former_self);
+    if let Some(step) = witness::next_step(&layout, own, former) {
+        info!("{step}");
+        return;
+    }
+    match former {
         Some(former) => info!(
             "this node is a spare, and stores no objects yet. An earlier member has its name or address. If that \
              member's data are lost, run: holdfast cluster replace {} {name}",

@@ -30,6 +30,7 @@ pub mod signals;
 pub mod supervisor;
 pub mod warnings;
 pub mod welcome;
+mod witness;
 pub mod worker;
 
 use std::sync::Arc;
@@ -326,7 +327,7 @@ fn runtime_config(
             // A file system that was mounted again has lost its unsynced writes, although the kernel is the same (rule D2).
             distrusts_page_cache: true,
             metadata,
-            ..Options::default()
+            ..witness::store_options(config)
         },
         gc: config.forgetting,
         repair_intervals: config.upkeep,
@@ -399,6 +400,7 @@ fn log_ready(config: &ServerConfig, node: &RunningNode, code: Option<&str>) {
     if config.worker.is_none() {
         welcome::show(config, code);
     }
+    witness::log_difference(config, node);
     membership::log_next_step(node);
     membership::log_other_host(node, &config.host);
 }

@@ -107,6 +107,8 @@ impl Preflight {
             self.note(check_token_file(path, config));
         }
         match &config.bootstrap {
+            // A lone witness has been refused, and must not be advised to add --found 1.
+            BootstrapMode::Alone if config.is_witness => {}
             BootstrapMode::Alone => self.note(bootstrap::check_intended(config)),
             BootstrapMode::Found {
                 secret_file: Some(path),

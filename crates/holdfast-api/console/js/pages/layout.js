@@ -176,7 +176,9 @@ function members(caption, noun, all, columns, cells, everyone = all) {
   const bar = (part, colour) => s("rect", { width: `${100 * part}%`, height: 12, rx: 2, fill: `var(--${colour})` });
   return table(caption, [[noun], ["Role"], ["Zone", "optional"], ["Capacity", "num optional"], ["Share of the data"], ...columns], all.map((one) => {
     const both = shares(one);
-    return [one.name, !one.up && one.role === "serving" ? "–" : one.role, one.zone, bytes(one.capacity_bytes), h("div", { class: "row" },
+    const isWitness = (one.disks ?? [one]).every((disk) => disk.witness);
+    const role = !one.up && one.role === "serving" ? "–" : one.role;
+    return [one.name, isWitness ? (one.role === "serving" ? "witness" : `${role}, witness`) : role, one.zone, bytes(one.capacity_bytes), h("div", { class: "row" },
       [...new Set(both.map((part) => `${Math.round(part * 100)} %`))].join(" → "),
       s("svg", { width: "100%", height: 12, "aria-hidden": "true" }, bar(1, "sunk"),
         bar(Math.max(...both), both[1] > both[0] ? "water" : "amber"), bar(Math.min(...both), !one.up ? "red" : one.disks?.some((disk) => !disk.up) ? "amber" : "kelp"))), ...cells(one)];

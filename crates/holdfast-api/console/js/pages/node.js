@@ -4,7 +4,7 @@ import { get } from "../api.js";
 import { empty, facts, h, put, state, table } from "../dom.js";
 import { bytes, count, counted, ms, percent, rate, span, when } from "../format.js";
 import { driveLines, grouped, hostPath, idleNote, maintenanceButton, setMaintenance } from "../hosts.js";
-import { hints, idleOf, live, member, memberNoun, membersTitle, on, stateOf } from "../live.js";
+import { hints, idleOf, live, member, memberNoun, membersTitle, on, plainStateOf, stateOf } from "../live.js";
 import { sayProblem } from "../notice.js";
 import { patch } from "../patch.js";
 import { paths } from "../router.js";
@@ -97,7 +97,7 @@ function gaugesOf(one) {
   const stats = live.view.stats[one.id];
   const history = live.history.get(one.id) || [];
   if (!stats && !history.length) {
-    return empty(one.up ? "Waiting for statistics." : `No statistics: ${one.name} is ${stateOf(one)[1]}.`,
+    return empty(one.up ? "Waiting for statistics." : `No statistics: ${one.name} is ${plainStateOf(one)[1]}.`,
       !one.up && !idleOf(one) && h("p", {}, "Start it again. Writes that wait for it are then delivered automatically."));
   }
   return GAUGES.map(([name, label, shown]) => h("div", { class: "gauge" }, h("span", { class: "dim small" }, label),
@@ -117,6 +117,7 @@ function aboutOf(one) {
   return facts([
     ["Id", h("code", {}, one.id)],
     ["Version", one.version],
+    ["Witness", one.witness ? "keeps records and votes, and large objects only for an absent server" : null],
     ["Zone", one.zone],
     ["Host", live.view.members_are_disks ? h("a", { href: hostPath(one.host) }, one.host) : null],
     ["Path", live.view.members_are_disks && path ? h("code", {}, path) : null],

@@ -34,7 +34,7 @@ use holdfast_objects::buckets::ownership::create_bucket;
 use holdfast_objects::features::quotas::usage::uploads_in;
 use holdfast_objects::features::quotas::users::require_deletable;
 use holdfast_objects::server::NodeControl;
-use holdfast_status::layout_change::all_nodes_needed;
+use holdfast_status::layout_change::{all_nodes_needed, warning_beside_witness};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::{AllOfBuilder, ObjectBuilder, Schema};
@@ -300,12 +300,19 @@ async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) ->
     let name = settings.name.clone().unwrap_or_default();
     let new = settings.validated(&name, caller)?;
     let created = create_bucket(&app.backend, caller, &name, new, None).await?;
-    let size = app.backend.cluster_size().await.ok();
+    let effective = app.backend.effective_settings(&created.bucket);
+    // A gateway has no layout, so it can only count the members.
+    let warning = if (app.backend.server.node()).is_some_and(|node| node.layout().witness().is_some()) {
+        warning_beside_witness(effective)
+    } else {
+        let size = app.backend.cluster_size().await.ok();
+        size.and_then(|size| all_nodes_needed(effective, size.members))
+    };
     let response = SortedJson(BucketMade {
         status: Success::Success,
         bucket: bucket_json(&app.backend, &created.bucket),
         created_now: created.created,
-        warning: size.and_then(|size| all_nodes_needed(app.backend.effective_settings(&created.bucket), size.members)),
+        warning,
         node: NodeNames::of(&app.backend).node(created.coordinator),
     });
     let status = if created.created {

@@ -45,6 +45,9 @@ struct LayoutMember {
     host: Option<String>,
     /// Bytes that it offers to store
     capacity_bytes: Option<u64>,
+    /// Whether it is a witness, which is third in every list, and a home of records but not of chunks. Absent if not
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    witness: bool,
 }
 
 /// Get the layout
@@ -87,6 +90,7 @@ pub(crate) async fn read(State(app): App, headers: HeaderMap) -> ApiResult {
             zone: known.map(|member| member.zone.clone()),
             host: layout.member(*id).map(|member| member.host.clone()),
             capacity_bytes: known.map(|member| member.capacity_bytes),
+            witness: layout.is_witness(*id),
         }
     });
     let response = SortedJson(Layout {

@@ -5,13 +5,11 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
-use holdfast_client::types::layout::{
-    BucketCopies, ChangeApplied, ChangePreview, ChangePreviewed, ChangeRequest, LayoutStatus, MemberShare,
-};
+use holdfast_client::types::layout::{BucketCopies, ChangeApplied, ChangePreviewed, LayoutStatus, MemberShare};
 use holdfast_client::types::status::Success;
-use holdfast_client::types::zones::{ChangeWithZones, ZoneTuning};
-use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutStamp};
-use holdfast_status::change_plan::{members_up, plan_change};
+use holdfast_client::types::zones::ChangeWithZones;
+use holdfast_core::layout::{CodeChoice, Layout, LayoutStamp};
+use holdfast_status::change_plan::{ChangePlan, members_up, plan_change};
 use holdfast_status::layout_change::{
     NamedBucket, code_name, explain_refusal, former_code, largest_n, named_buckets, partition_counts, pin_request,
     role_name, settings_text, stamp_text, zone_rule_name,
@@ -21,6 +19,7 @@ use serde_json::{Value, json};
 use tracing::info;
 use utoipa::ToSchema;
 
+use super::layout_witness::{mark_witnesses, witness_ids};
 use crate::http::document;
 use crate::json::SortedJson;
 use crate::problem::{ApiResult, Problem};
@@ -50,7 +49,7 @@ pub(crate) struct LayoutAnswer {
     get, path = "/v1/layout/status", operation_id = "layout_status", tag = "cluster",
     responses((status = 200, description = "Members and progress", body = LayoutAnswer), NotThisNode)
 )]
-pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<LayoutAnswer>> {
+pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<Value>> {
     caller.require_operator()?;
     let node = app.backend.require_node("layout")?;
     // Retries if the layout changed meanwhile, because members and progress must belong to the same layout.
@@ -102,11 +101,13 @@ pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<
         replace_after_s: layout.settings().replace_after_ms / 1_000,
         settings: settings_text(layout.settings()),
     };
-    Ok(SortedJson(LayoutAnswer {
+    let mut answer = json!(LayoutAnswer {
         state,
         second_zone: zone_rule_name(layout.settings().zones.rule),
         uplink_bytes_per_s: layout.settings().zones.uplink_bytes_per_s,
-    }))
+    });
+    mark_witnesses(&mut answer["members"], &witness_ids(&layout));
+    Ok(SortedJson(answer))
 }
 
 fn bucket_copies(layout: &Layout, (name, row): NamedBucket<'_>) -> BucketCopies {
@@ -136,7 +137,9 @@ pub(crate) async fn preview(State(app): App, caller: By, body: Body) -> ApiResul
     let node = app.backend.require_node("layout")?;
     let mut request: ChangeWithZones = document(body).await?;
     pin_request(&mut request.change, &node.layout(), &members_up(&app.backend))?;
-    let (_, preview) = plan(&app, &request.change, &request.zones).await?;
+    let planned = plan(&app, &request).await?;
+    let mut preview = json!(planned.preview);
+    mark_witnesses(&mut preview["members"], &witness_ids(&planned.next));
     // The JSON is built by hand: the released `change` of `ChangePreviewed` cannot hold the settings of zones.
     Ok(SortedJson(
         json!({ "status": Success::Success, "change": request, "preview": preview }),
@@ -158,7 +161,7 @@ pub(crate) async fn apply(State(app): App, caller: By, body: Body) -> ApiResult<
     caller.require_operator()?;
     app.backend.require_node("layout")?;
     let request: ChangeWithZones = prompt_document(body).await?;
-    apply_request(&app, &caller, &request.change, &request.zones).await
+    apply_request(&app, &caller, &request).await
 }
 
 pub(super) async fn prompt_document<T: serde::de::DeserializeOwned + Default>(body: Body) -> ApiResult<T> {
@@ -169,18 +172,20 @@ pub(super) async fn prompt_document<T: serde::de::DeserializeOwned + Default>(bo
 pub(super) async fn apply_request(
     app: &RestState,
     caller: &By,
-    request: &ChangeRequest,
-    zones: &ZoneTuning,
+    request: &ChangeWithZones,
 ) -> ApiResult<SortedJson<ChangeApplied>> {
     let operator = caller.require_operator()?;
     let node = app.backend.require_node("layout")?;
-    let (change, _) = plan(app, request, zones).await?;
-    let asked = serde_json::to_string(request).unwrap_or_default();
+    let change = plan(app, request).await?.change;
+    let asked = serde_json::to_string(&request.change).unwrap_or_default();
     info!(
         by = caller.principal(),
         change = asked,
-        second_zone = zones.second_zone.as_deref(),
-        uplink_bytes_per_s = zones.uplink_bytes_per_s,
+        second_zone = request.zones.second_zone.as_deref(),
+        uplink_bytes_per_s = request.zones.uplink_bytes_per_s,
+        witness = (!request.witness.is_empty()).then(|| json!(request.witness).to_string()),
+        accept_single_copies =
+            (!request.accept_single_copies.is_empty()).then(|| request.accept_single_copies.join(" ")),
         "an operator proposes a change of the layout"
     );
     let stamp = node.change_layout(operator, change).await.map_err(|refusal| {
@@ -198,11 +203,7 @@ pub(super) fn change_applied(stamp: LayoutStamp) -> SortedJson<ChangeApplied> {
     })
 }
 
-pub(super) async fn plan(
-    app: &RestState,
-    request: &ChangeRequest,
-    zones: &ZoneTuning,
-) -> ApiResult<(LayoutChange, ChangePreview)> {
+pub(super) async fn plan(app: &RestState, request: &ChangeWithZones) -> ApiResult<ChangePlan> {
     let node = app.backend.require_node("layout")?;
-    Ok(plan_change(&app.backend, node, app.watch.state(), request, zones).await?)
+    Ok(plan_change(&app.backend, node, app.watch.state(), request).await?)
 }

@@ -7,9 +7,10 @@ use holdfast_client::types::status::Success;
 use holdfast_core::layout::Layout;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::access::Caller;
-use holdfast_status::json::view::{ClusterStatus, cluster_status};
+use holdfast_status::json::view::{ClusterStatus, cluster_status_json};
 use holdfast_status::layout_change::{NamedMembers, auto_advice, members_named, one_disk_warning, stop_warning};
 use serde::Deserialize;
+use serde_json::Value;
 use utoipa::IntoParams;
 
 use crate::json::{NodeNames, SortedJson};
@@ -25,9 +26,9 @@ use crate::rest::{App, By, RestState};
     get, path = "/v1/cluster", operation_id = "cluster", tag = "cluster",
     responses((status = 200, description = "The cluster as seen by the node asked", body = ClusterStatus))
 )]
-pub(crate) async fn view(State(app): App) -> SortedJson<ClusterStatus> {
+pub(crate) async fn view(State(app): App) -> SortedJson<Value> {
     let (view, health) = app.watch.state().fresh_health().await;
-    SortedJson(cluster_status(&app.backend, &view, &health))
+    SortedJson(cluster_status_json(&app.backend, &view, &health))
 }
 
 /// The member in a path.

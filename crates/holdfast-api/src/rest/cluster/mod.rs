@@ -11,6 +11,7 @@ pub(super) mod health;
 pub(super) mod join_token;
 pub(super) mod layout;
 pub(super) mod layout_change;
+pub(super) mod layout_witness;
 pub(super) mod locate;
 pub(super) mod lost_objects;
 pub(super) mod members;

@@ -2,10 +2,10 @@
 
 use axum::body::Body;
 use axum::extract::State;
-use holdfast_client::types::layout::ChangeApplied;
+use holdfast_client::types::layout::{ChangeApplied, ChangeRequest};
 use holdfast_client::types::recovery::{Recovery, RecoveryConsent, RecoveryProposal};
 use holdfast_client::types::status::Success;
-use holdfast_client::types::zones::ZoneTuning;
+use holdfast_client::types::zones::ChangeWithZones;
 use holdfast_status::health::RecoveryPlan;
 use holdfast_status::json::view::diagnosis_json;
 use http::StatusCode;
@@ -47,12 +47,18 @@ pub(crate) async fn propose(State(app): App, caller: By) -> ApiResult<SortedJson
     }))
 }
 
+fn layout_request(change: ChangeRequest, uncovered: Vec<String>) -> ChangeWithZones {
+    let mut request = ChangeWithZones::from(change);
+    request.accept_single_copies = uncovered;
+    request
+}
+
 async fn previewed(app: &RestState, chosen: RecoveryPlan) -> ApiResult<RecoveryProposal> {
     let mut proposal = RecoveryProposal::default();
     (proposal.id, proposal.summary, proposal.risks) = (chosen.id, chosen.summary, chosen.risks);
     (proposal.step, proposal.gives_up) = (chosen.step.name().into(), chosen.step.gives_up());
-    if let Some(change) = &chosen.change {
-        let (_, preview) = plan(app, change, &ZoneTuning::default()).await.map_err(|refusal| match refusal.error {
+    if let Some(change) = chosen.change {
+        let planned = plan(app, &layout_request(change, chosen.uncovered)).await.map_err(|refusal| match refusal.error {
             "no_room" => Problem {
                 what_to_do: "add a disk or machine that has room; `holdfast cluster remove` and `replace` overrule this \
                              estimate with --ignore-space",
@@ -60,7 +66,7 @@ async fn previewed(app: &RestState, chosen: RecoveryPlan) -> ApiResult<RecoveryP
             },
             _ => refusal,
         })?;
-        proposal.risks.extend(preview.warnings);
+        proposal.risks.extend(planned.preview.warnings);
     }
     Ok(proposal)
 }
@@ -111,8 +117,8 @@ pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiRes
         step = chosen.summary,
         "an operator begins a recovery"
     );
-    if let Some(change) = &chosen.change {
-        return apply_request(&app, &caller, change, &ZoneTuning::default()).await;
+    if let Some(change) = chosen.change {
+        return apply_request(&app, &caller, &layout_request(change, chosen.uncovered)).await;
     }
     if chosen.admitted.is_empty() {
         app.watch.state().give_up_refills(operator);

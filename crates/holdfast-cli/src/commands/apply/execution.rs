@@ -29,7 +29,9 @@ const ENTRIES_AT_ONCE: usize = 8;
 pub fn layout_change<'a>(all: impl IntoIterator<Item = &'a EntryDifference>) -> Option<ChangeWithZones> {
     let mut whole: Option<ChangeWithZones> = None;
     for entry in all.into_iter().filter(|entry| changes_layout(entry)) {
-        let ChangeWithZones { change: request, zones } = whole.get_or_insert_default();
+        let ChangeWithZones {
+            change: request, zones, ..
+        } = whole.get_or_insert_default();
         let number = |old: Option<u64>, new: Option<u64>| (old != new).then(|| new.unwrap_or(0));
         let code = |old, new| changed(old, new).map(|code: Option<String>| code.unwrap_or("default".to_owned()));
         if let EntrySides::Cluster(old, new) = entry.sides() {

@@ -39,6 +39,7 @@ use super::tables::{
 };
 use super::values::{configuration, time};
 use crate::commands::access::release::too_old;
+use crate::commands::cluster::layout::witness::has_witness;
 
 /// So many buckets are read concurrently. That hides latency, and is far below a node's request limit for one tenant.
 const BUCKETS_AT_ONCE: usize = 8;
@@ -265,6 +266,7 @@ impl LiveReader<'_> {
         {
             live.default_erasure = Some(layout.default_erasure.clone());
             live.serving_members = Some(layout.members.iter().filter(|member| member.role == "serving").count());
+            live.has_witness = has_witness(&layout);
             for bucket in &layout.buckets {
                 let Some(EntryFields::Buckets(fields)) = entries.get_mut(&bucket.name).map(|it| &mut it.fields) else {
                     continue;

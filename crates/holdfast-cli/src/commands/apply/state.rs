@@ -88,6 +88,8 @@ pub struct LiveState {
     /// The default erasure code. It and `serving_members` are known only to an operator who asks a node.
     pub default_erasure: Option<String>,
     pub serving_members: Option<usize>,
+    /// Whether a witness is known to serve, beside which there is no erasure code, and no record has over three copies.
+    pub has_witness: bool,
 }
 
 /// Why a file cannot be applied.

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::cluster::{ClusterJson, IdleDiskJson, MemberJson};
 use holdfast_client::types::drive::Drive;
 use holdfast_terminal::print::{TextTable, table};
@@ -32,17 +33,17 @@ impl DiskRow<'_> {
         self.idle.is_none() && self.member.is_some_and(|member| member.up)
     }
 
-    fn state(&self) -> String {
+    fn state(&self, cluster: &RestAnswer<ClusterJson>) -> String {
         match self.idle {
             // Shows a retired disk as failed, because it was retired for failing repeatedly.
             Some(idle) if idle.cause == "retired" => "failed".to_owned(),
             Some(idle) => idle.cause.replace('_', " "),
-            None => self.member.map(member_state).unwrap_or_default(),
+            None => (self.member).map_or_else(String::new, |member| member_state(cluster, member)),
         }
     }
 }
 
-pub(super) fn disk_table(cluster: &ClusterJson, drives: &BTreeMap<String, Drive>) -> TextTable {
+pub(super) fn disk_table(cluster: &RestAnswer<ClusterJson>, drives: &BTreeMap<String, Drive>) -> TextTable {
     let mut hosts: BTreeMap<&str, Vec<DiskRow<'_>>> = BTreeMap::new();
     for idle in &cluster.idle_disks {
         let id = idle.member.as_ref().map(|member| &member.id);
@@ -78,10 +79,13 @@ pub(super) fn disk_table(cluster: &ClusterJson, drives: &BTreeMap<String, Drive>
         // A dead disk and its replacement at the same path count as one of the host's disks.
         let is_swap = |pair: &&[DiskRow<'_>]| pair[0].path() != "-" && pair[0].path() == pair[1].path();
         let count = disks.len() - disks.windows(2).filter(is_swap).count();
-        let count = amount(count.max(up) as u64, "disk");
+        let count = match &disks[..] {
+            [only] if only.member.is_some_and(|member| is_witness(cluster, member)) => "witness".to_owned(),
+            _ => amount(count.max(up) as u64, "disk"),
+        };
         rows.add([host, &count, "-", &state, &used(&disks), "", ""].map(str::to_owned));
         for disk in &disks {
-            let state = disk.state();
+            let state = disk.state(cluster);
             // Omits the members of a host that is down, because the host's row says enough.
             if disk.idle.is_some() || (up > 0 && (lists_all || state != "up")) {
                 let (used, error) = (used([disk]), disk.idle.map_or("", |idle| &idle.error));
@@ -109,8 +113,14 @@ fn used<'a>(disks: impl IntoIterator<Item = &'a DiskRow<'a>>) -> String {
         .map_or_else(|| "-".to_owned(), |percent| format!("{percent} %"))
 }
 
+/// Reads the field `witness`, which the released [`MemberJson`] cannot have.
+fn is_witness(cluster: &RestAnswer<ClusterJson>, member: &MemberJson) -> bool {
+    let mut members = cluster.json()["members"].as_array().into_iter().flatten();
+    members.any(|json| json["witness"] == true && json["id"] == member.id)
+}
+
 /// A member's state for the table. A member that is not connected is down, even if gossip has not noticed.
-pub(super) fn member_state(member: &MemberJson) -> String {
+pub(super) fn member_state(cluster: &RestAnswer<ClusterJson>, member: &MemberJson) -> String {
     let state = if member.up || member.state == "stopped" {
         &*member.state
     } else {
@@ -118,6 +128,7 @@ pub(super) fn member_state(member: &MemberJson) -> String {
     };
     let notes = [
         Some(state.to_owned()),
+        is_witness(cluster, member).then(|| "witness".to_owned()),
         member
             .role
             .as_deref()
@@ -132,7 +143,6 @@ pub(super) fn member_state(member: &MemberJson) -> String {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_client::rest::RestAnswer;
     use serde_json::{Value, json};
 
     use super::*;
@@ -158,6 +168,27 @@ mod tests {
             .lines()
             .map(words)
             .collect()
+    }
+
+    #[test]
+    fn the_witness_is_marked_also_while_it_is_down() {
+        for (up, rows) in [
+            (true, &["w witness - up -", "w - w up, witness -"][..]),
+            (false, &["w witness - down -"]),
+        ] {
+            let members = json!([
+                { "id": "1", "name": "a", "host": "a", "up": true, "state": "up" },
+                { "id": "2", "name": "w", "host": "w", "up": up, "state": "up", "witness": true },
+            ]);
+            let cluster = RestAnswer::<ClusterJson>::from_json(json!({ "members": members })).expect("readable");
+            let text = disk_table(&cluster, &BTreeMap::new()).to_string();
+            let lines = Vec::from_iter(
+                text.lines()
+                    .map(|line| Vec::from_iter(line.split_whitespace()).join(" ")),
+            );
+            assert_eq!(lines[1..3], ["a 1 disk - up -", "a - a up -"]);
+            assert_eq!(lines[3..], *rows);
+        }
     }
 
     #[test]

@@ -171,7 +171,7 @@ pub async fn members(rest: &RestArgs, json: bool) -> Result<(), Failure> {
             member.id.clone(),
             member.name.clone(),
             member.zone.clone(),
-            member_state(&member),
+            member_state(&cluster, &member),
             member.since.as_deref().unwrap_or("-").to_owned(),
             member.hints_owed.to_string(),
             facts.map_or(0, |facts| facts.boot).to_string(),

@@ -72,7 +72,7 @@ impl RestClient {
             .await
     }
 
-    /// Like [`Self::preview_layout_change`], for a change that may also set how zones count.
+    /// Like [`Self::preview_layout_change`], for a change that may also set how zones count, or concern a witness.
     pub async fn preview_change_with_zones(
         &self,
         change: &ChangeWithZones,

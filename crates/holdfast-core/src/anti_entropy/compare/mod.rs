@@ -428,6 +428,7 @@ impl CompareOp {
                 step.anti_entropy.unserved.remove(&self.peer);
             }
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
+            step.anti_entropy.deliveries.chunks_compared(self.peer, self.begun_us);
             let can_read = step.layout().has_codes() || step.membership().is_known_to_have(self.peer, LEVEL_OF_0_4);
             if self.precedes_deliveries || step.anti_entropy.deliveries.are_awaited(step.replica(), self.peer) {
                 step.anti_entropy.unreported.insert(self.peer);

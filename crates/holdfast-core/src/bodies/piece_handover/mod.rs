@@ -196,7 +196,15 @@ impl PieceHandover {
             (Stage::Explain, OperationEvent::Reply(from, Message::GcReply { result, .. })) => {
                 self.take_names(from, result)
             }
-            (_, OperationEvent::PeerDown(node)) => self.give_up(node),
+            (_, OperationEvent::PeerDown(node)) => {
+                self.give_up(node);
+                // The home may return with an empty disk. Its refill could end before the only other home has made its
+                // copy, so a stray that is dropped on the old confirmation would leave a single copy (rule W3).
+                if step.layout().has_witness() {
+                    let homes = self.offers.iter_mut().filter_map(|offer| offer.home_mut(node));
+                    homes.for_each(|home| home.state = HomeState::Unknown);
+                }
+            }
             _ => {}
         }
         self.advance(step)

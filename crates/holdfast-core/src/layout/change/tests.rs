@@ -15,6 +15,7 @@ pub(super) fn member(id: u64) -> Member {
         zone: String::new(),
         host: format!("h{id}"),
         capacity_bytes: 1_000,
+        is_witness: false,
     }
 }
 

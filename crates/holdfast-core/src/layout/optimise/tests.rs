@@ -24,6 +24,7 @@ fn member(id: u64, zone: usize, host: usize, capacity_bytes: u64) -> Member {
         zone: format!("z{zone}"),
         host: format!("h{host}"),
         capacity_bytes,
+        is_witness: false,
     }
 }
 

@@ -164,7 +164,7 @@ impl HandoverOp {
     fn is_due(step: &LayoutStep<'_>, stage: HandoverStage) -> bool {
         let layout = step.layout();
         let may_move =
-            !layout.is_joint() || layout.sends_chunks_first() && layout.voters().any(|node| node == step.me());
+            !layout.is_joint() || layout.sends_chunks_first() && layout.old_members().any(|node| node == step.me());
         stage == HandoverStage::Hints || stage != HandoverStage::Done && may_move
     }
 

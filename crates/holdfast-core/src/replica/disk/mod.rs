@@ -194,6 +194,11 @@ impl Disk<'_> {
         self.io().storage.is_full()
     }
 
+    /// Whether so little space is free that a witness keeps it for records (rule W3).
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.io().storage.is_nearly_full()
+    }
+
     /// Whether half of the reserve of free space is used, so that even repairs are refused.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.io().storage.is_exhausted()

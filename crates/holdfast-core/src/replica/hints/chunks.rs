@@ -53,6 +53,8 @@ impl Hints<'_> {
             batch.put(Space::ChunkHints, key.to_vec(), encode_chunk_hint(after));
         }
         self.count_hint(partition_of_key(key), before, after);
+        let with_new = self.state.chunk_count + u64::from(before.is_empty());
+        self.state.chunk_count = with_new.saturating_sub(after.is_empty().into());
         let seq = self.disk_mut().write(batch, Tick(0));
         self.io_mut().follow_ups.handoffs.extend(after);
         seq

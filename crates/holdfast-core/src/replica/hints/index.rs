@@ -27,6 +27,8 @@ pub(crate) struct HintIndex {
     partitions: BTreeMap<Partition, u64>,
     /// How many hints of each partition were added since this process started.
     begun: BTreeMap<Partition, u64>,
+    /// How many chunks have a hint. Beside a witness, these are the chunks with a single copy (rule W3).
+    pub(crate) chunk_count: u64,
     pub(super) damaged: DamagedHints,
 }
 
@@ -43,6 +45,7 @@ impl HintIndex {
                 };
                 if let Some(owed) = owed {
                     index.change(partition, &[], &owed, 0);
+                    index.chunk_count += u64::from(space == Space::ChunkHints);
                     return true;
                 }
                 *index.partitions.entry(partition).or_default() += 1;
@@ -62,6 +65,7 @@ impl HintIndex {
             owed.since_us = self.owed.get(&owed.home).map_or(now_us, |known| known.since_us);
         }
         self.owed = counted.owed;
+        self.chunk_count = counted.chunk_count;
         self.partitions = counted.partitions;
         self.damaged.note_all(counted.damaged);
         Ok(())

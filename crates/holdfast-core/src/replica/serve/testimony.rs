@@ -34,7 +34,7 @@ pub(super) fn load_for_testimony(step: &ReplicaStep<'_>, place: &Place) -> Load 
 
 /// Reports the outages that this member has seen and, for a get, its hints and not yet handed-over rows of the key.
 pub(super) fn testify(step: &ReplicaStep<'_>, reader: NodeId, place: Option<&Place>) -> Result<Testimony, ReadError> {
-    let mut testimony = step.membership().witness.testimony();
+    let mut testimony = step.membership().observer.testimony();
     // A former home may have taken writes as a home during those absences, and then it has stored no hints for them.
     if may_hold_former_rows(step) {
         testimony.seen_leaving.clear();

@@ -21,6 +21,7 @@ fn layout(ids: &[u64]) -> Layout {
         zone: String::new(),
         host: alloc::format!("h{id}"),
         capacity_bytes: 1,
+        is_witness: false,
     };
     Layout::new(ids.iter().map(member).collect(), 1)
 }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use crate::types::context::Context;
 use crate::types::ids::{NodeId, Tick};
 
-/// A member's report of the comparisons and absences that it has witnessed since its start.
+/// A member's report of the comparisons and absences that it has observed since its start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Testimony {
     /// The members with which the reporting node has compared all shared records since their return. They may be down.

@@ -6,7 +6,8 @@
 //! behind, but it may leave an empty file whose name had yet to be removed.
 //!
 //! **Invariants:** a chunk is read back only if it matches the hash of what was written. The bytes of an encrypted
-//! object are encrypted before they get here. Spilled chunks take at most half of the space beyond the disk's reserve.
+//! object are encrypted before they get here. Spilled chunks take at most half of the space beyond the disk's reserve,
+//! which is larger on a witness (rule W3).
 //!
 //! **Weak:** a gateway has no data directory, so its uploads wait for memory. A file system without holes returns the
 //! space only when all slots of a file are released. Such a file takes no more slots once it has released one, so each
@@ -22,6 +23,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::types::content::CHUNK_BYTES;
+use holdfast_core::types::storage::witness_reserve_bytes;
 use holdfast_store::DiskBytes;
 use holdfast_store::buffers::BodyBuffer;
 use parking_lot::Mutex;
@@ -53,6 +55,8 @@ pub struct SpillStats {
 /// The place on disk that all uploads of a node share.
 pub(in crate::cluster) struct SpillArea {
     directory: PathBuf,
+    /// Whether this node is a witness now. An operator can change that while it runs.
+    is_witness: Box<dyn Fn() -> bool + Send + Sync>,
     /// The newest file, and the offset of its next slot. A file is closed with its last slot.
     newest: Mutex<(Weak<SpillFile>, u64)>,
     calls: Arc<Semaphore>,
@@ -62,9 +66,10 @@ pub(in crate::cluster) struct SpillArea {
 }
 
 impl SpillArea {
-    pub(in crate::cluster) fn new(directory: PathBuf) -> Self {
+    pub(in crate::cluster) fn new(directory: PathBuf, is_witness: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self {
             directory,
+            is_witness: Box::new(is_witness),
             newest: Mutex::default(),
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
             bytes: AtomicU64::new(0),
@@ -78,6 +83,15 @@ impl SpillArea {
             bytes: self.bytes.load(Ordering::Relaxed),
             written_bytes: self.written_bytes.load(Ordering::Relaxed),
             failures: self.failures.load(Ordering::Relaxed),
+        }
+    }
+
+    /// The free bytes of a disk beyond its reserve.
+    fn usable_bytes(&self, disk: DiskBytes) -> u64 {
+        if (self.is_witness)() {
+            disk.free().saturating_sub(witness_reserve_bytes(disk.total))
+        } else {
+            disk.usable()
         }
     }
 
@@ -182,7 +196,7 @@ impl Slot {
         let total = space.f_blocks.saturating_mul(space.f_frsize);
         let used = total.saturating_sub(space.f_bavail.saturating_mul(space.f_frsize));
         // Each spilled byte leaves another one free, because the store has yet to write it.
-        if (DiskBytes { used, total }).usable() < self.area.bytes.load(Ordering::Relaxed) + 2 * bytes {
+        if self.area.usable_bytes(DiskBytes { used, total }) < self.area.bytes.load(Ordering::Relaxed) + 2 * bytes {
             return Err(io::ErrorKind::StorageFull.into());
         }
         for counter in [&self.charged_bytes, &self.area.bytes, &self.area.written_bytes] {
@@ -294,10 +308,20 @@ mod tests {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 
+    #[test]
+    fn a_witness_spills_nothing_into_the_room_of_its_records() {
+        let disk = DiskBytes {
+            used: 95 << 30,
+            total: 100 << 30,
+        };
+        let usable = |is_witness: bool| SpillArea::new(PathBuf::new(), move || is_witness).usable_bytes(disk);
+        assert_eq!([false, true].map(usable), [4 << 30, 0]);
+    }
+
     /// On a file system without holes, one file kept every chunk that was ever spilled, and nothing counted them.
     #[tokio::test(start_paused = true)]
     async fn a_file_without_holes_takes_no_more_slots_and_counts_until_it_is_closed() {
-        let area = Arc::new(SpillArea::new(std::env::temp_dir()));
+        let area = Arc::new(SpillArea::new(std::env::temp_dir(), || false));
         let new_slot = || area.clone().new_slot().expect("the directory is writable");
         // No hole can be punched into a file that is open only for reading.
         let file = SpillFile::new(area.clone(), File::open("/dev/null").expect("it exists"));

@@ -15,6 +15,7 @@ use crate::founding::{FoundedMember, FoundingError, SettingsError};
 use crate::identity::files::{self, PUBLIC, SECRET};
 use crate::tls::authority::fingerprint;
 use async_trait::async_trait;
+use holdfast_core::layout::COPIES_BESIDE_WITNESS;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::PEER_LEVEL_MIN;
 use parking_lot::{Mutex, MutexGuard};
@@ -164,6 +165,9 @@ impl Registrar {
             return Err(ChallengeFailure::Later("the founder is starting".into()));
         }
         check_unique(&state, known, &description)?;
+        if description.is_witness {
+            check_witness(&state, &public_key)?;
+        }
         let before = state.registrations.clone();
         let at = match known {
             Some(known) => {
@@ -289,6 +293,29 @@ fn refuse(reason: impl Into<String>) -> ChallengeFailure {
     ChallengeFailure::Refused(reason.into())
 }
 
+/// Fails if the witness with this key does not fit the founding (rule W1). Once it is registered, only the founder could
+/// fail for it, and with it the whole founding.
+fn check_witness(state: &FoundingState, public_key: &[u8]) -> Result<(), ChallengeFailure> {
+    if state.expected as usize <= COPIES_BESIDE_WITNESS {
+        return Err(refuse(format!(
+            "a witness needs two other members, and the founder waits for only {} in all; start the founder with --found \
+             or --cluster-of 3 or more, or this node without --witness",
+            state.expected
+        )));
+    }
+    let mut others = state
+        .registrations
+        .iter()
+        .filter(|other| other.public_key != public_key);
+    match others.find(|other| other.description.is_witness) {
+        Some(other) => Err(refuse(format!(
+            "\"{}\" is registered as the witness, and a cluster has only one; start this node without --witness",
+            other.description.name
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Fails if another node has the same name or address.
 fn check_unique(
     state: &FoundingState,
@@ -316,4 +343,47 @@ fn check_unique(
         )));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tls::authority::{generate_key, public_key};
+
+    #[test]
+    fn a_witness_that_does_not_fit_is_refused_and_one_that_fits_is_stored() {
+        let data = std::env::temp_dir().join(format!("holdfast-registrar-witness-{}", std::process::id()));
+        std::fs::create_dir_all(&data).expect("directory");
+        let node = |name: &str, is_witness| NodeDescription {
+            name: name.into(),
+            node_address: format!("{name}:9002"),
+            is_witness,
+            ..NodeDescription::default()
+        };
+        let founder_of = |expected| {
+            let state = FoundingState::begin(expected, node("a", false)).expect("begun");
+            Registrar::new(data.clone(), state, None)
+        };
+        let is_refused = |outcome: Result<NodeId, ChallengeFailure>, words: &str| matches!(outcome, Err(ChallengeFailure::Refused(why)) if why.contains(words));
+        let [first, second] = [(); 2].map(|()| public_key(&generate_key().expect("key")).expect("public key"));
+        assert!(is_refused(
+            founder_of(2).record(first.clone(), node("w", true)),
+            "two other members"
+        ));
+
+        let founder = founder_of(3);
+        assert!(founder.record(first.clone(), node("w", true)).is_ok());
+        assert!(
+            founder.record(first, node("w", true)).is_ok(),
+            "a witness may register again"
+        );
+        assert!(is_refused(founder.record(second.clone(), node("b", true)), "only one"));
+        assert!(founder.record(second, node("b", false)).is_ok());
+        let stored = FoundingState::load(&path_before(&data))
+            .expect("readable")
+            .expect("saved");
+        let kinds = stored.registrations.iter().map(|node| node.description.is_witness);
+        assert_eq!(Vec::from_iter(kinds), [false, true, false]);
+        std::fs::remove_dir_all(&data).expect("removed");
+    }
 }

@@ -3,6 +3,7 @@
 use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
 
+use holdfast_core::layout::COPIES_BESIDE_WITNESS;
 use holdfast_core::node::AutopilotObstacle;
 use holdfast_core::types::ids::NodeId;
 use tracing::warn;
@@ -58,7 +59,22 @@ impl Inner {
     fn log_obstacle(&self, dead: NodeId, obstacle: AutopilotObstacle) {
         let layout = self.layout();
         let name = |node: NodeId| layout.member(node).map_or("?", |member| member.name.as_str());
+        let is_last_pair = layout.witness().is_some() && layout.serving().count() == COPIES_BESIDE_WITNESS + 1;
         let why = match obstacle {
+            AutopilotObstacle::FewerCopies { .. }
+            | AutopilotObstacle::FewerZones { .. }
+            | AutopilotObstacle::FewerHosts { .. }
+                if layout.is_witness(dead) =>
+            {
+                "only a witness replaces the witness, and it must be as far from both servers. Let a spare join there \
+                 with --witness"
+                    .to_owned()
+            }
+            AutopilotObstacle::Refused if is_last_pair && !layout.is_witness(dead) => {
+                "two members must serve beside the witness. Let a spare join without --witness, or see `holdfast cluster \
+                 replace --dry-run` if there is one"
+                    .to_owned()
+            }
             AutopilotObstacle::FewerCopies { now, then } => {
                 format!("objects would have {then} copies instead of {now}. Let a spare join")
             }

@@ -108,6 +108,7 @@ impl RunningNode {
             zone: new.zone,
             host: new.host,
             capacity_bytes: new.capacity_bytes,
+            is_witness: new.is_witness,
         };
         let edits = vec![LayoutEdit::Join(member, new.node_address)];
         let changed = self

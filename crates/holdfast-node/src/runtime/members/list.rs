@@ -128,6 +128,7 @@ mod tests {
             zone: String::new(),
             host: String::new(),
             capacity_bytes: 1,
+            is_witness: false,
         };
         let first = Arc::new(Layout::new(vec![member(1)], 1));
         let mut list = MemberList {

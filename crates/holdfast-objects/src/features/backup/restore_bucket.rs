@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use holdfast_core::registry::{IDENTITY_TOMBSTONE, Registry, bucket_setting_name};
+use holdfast_core::registry::{IDENTITY_TOMBSTONE, N_DEFAULT, Registry, bucket_setting_name};
 use holdfast_core::types::bucket::{Bucket, BucketAccess, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
@@ -405,7 +405,17 @@ async fn review(backend: &Backend, name: &str, definition: &BucketDefinition) ->
         ));
     }
     let (copies, nodes) = (definition.n, backend.client.cluster_size().await?.members);
-    if nodes < copies.into() {
+    let has_witness = backend
+        .server
+        .node()
+        .is_some_and(|node| node.layout().witness().is_some());
+    if has_witness && copies > N_DEFAULT {
+        warnings.push(format!(
+            "{name} asks for {copies} copies, and gets only {N_DEFAULT} beside a witness, or 2 of large objects; a \
+             majority of {copies} then needs all 3 machines, so run `holdfast cluster copies {name} {N_DEFAULT}` \
+             after the restore"
+        ));
+    } else if nodes < copies.into() {
         warnings.push(format!(
             "{name} asks for {copies} copies, and gets only {nodes} until more nodes join"
         ));

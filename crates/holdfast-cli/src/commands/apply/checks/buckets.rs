@@ -14,6 +14,18 @@ use crate::commands::apply::steps::{changed_configurations, switches_in_the_way}
 use crate::commands::apply::tables::{AuditFields, BucketFields, DEFAULT_COPIES, NO_ACLS, Section};
 use crate::commands::apply::values::{named_code, refused};
 
+/// Warns if a new bucket gets fewer copies beside a witness than it declares, or cannot lose a machine. The server's
+/// preview does so for the buckets that exist.
+pub(super) fn warning_beside_witness(new: &BucketFields) -> Option<String> {
+    let copies = new.copies_or_default();
+    let quorums = [new.read_quorum, new.write_quorum].map(|quorum| quorum.unwrap_or(new.majority()));
+    let fewer = (copies > DEFAULT_COPIES).then(|| format!("its records get only {DEFAULT_COPIES} of {copies} copies"));
+    let needs_all = quorums.iter().any(|quorum| *quorum >= DEFAULT_COPIES);
+    let stops = needs_all.then(|| "its quorums need all 3 machines".to_owned());
+    let flaws = Vec::from_iter(fewer.into_iter().chain(stops)).join(", and ");
+    (!flaws.is_empty()).then(|| format!("beside a witness {flaws}; leave out copies and the quorums"))
+}
+
 impl EntryCheck<'_> {
     pub(super) fn bucket_references(&mut self, old: &BucketFields, new: &BucketFields) {
         if let Some(target) = new.log_target() {
@@ -86,7 +98,10 @@ impl EntryCheck<'_> {
             Some(format!("{cause}, and the bucket would have the code {code}"))
         };
         let (old_code, new_code) = (old.erasure.as_deref(), new.erasure.as_deref());
-        if let Some(why) = misfit(new, new_code, default) {
+        if live.has_witness && new_code.and_then(named_code).is_some() {
+            let why = "beside a witness each server keeps a whole copy, so there is no erasure code";
+            self.refuse("erasure", why, "leave it out, or write \"off\"");
+        } else if let Some(why) = misfit(new, new_code, default) {
             self.refuse("erasure", why, "choose another code, or \"off\"");
         } else if let Some(why) = misfit(
             if is_new { new } else { old },

@@ -95,12 +95,17 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
 }
 
 /// Warns of rights that name an unknown bucket. They are no mistake, because the bucket may be created later.
+/// Also warns of new buckets that do not suit a witness.
 pub fn warnings(all: &[EntryDifference], live: &LiveState) -> Vec<String> {
     let known = names_afterwards(all, live)
         .remove(&Section::Buckets)
         .unwrap_or_default();
     let mut warnings = Vec::new();
     for entry in all {
+        if live.has_witness && entry.action == EntryAction::Create {
+            let warning = BucketFields::of(&entry.new).and_then(buckets::warning_beside_witness);
+            warnings.extend(warning.map(|warning| format!("{}: {warning}", entry.title())));
+        }
         let buckets = (entry.changed_policy().and_then(scope_of)).map_or(Vec::new(), |scope| scope.buckets);
         for name in buckets.iter().filter(|name| !known.contains(*name)) {
             let nearest =

@@ -398,6 +398,24 @@ fn what_opens_access_or_ends_a_protection_is_marked_and_its_reverse_is_not() {
 }
 
 #[test]
+fn beside_a_witness_a_code_is_refused_and_more_copies_get_a_warning() {
+    let mut live = cluster("");
+    (live.has_witness, live.serving_members) = (true, Some(13));
+    assert!(refusals(&live, "buckets.new.erasure = '4+2'").contains("beside a witness"));
+    assert_eq!(
+        refusals(&live, "buckets.new = { object_lock = true, erasure = 'off' }"),
+        ""
+    );
+    let warnings = |text| {
+        let all = compare(&file(text), &live, false).expect("comparable");
+        checks::warnings(&all, &live).concat()
+    };
+    assert!(warnings("buckets.new.copies = 5").contains("only 3 of 5 copies, and its quorums need all 3 machines"));
+    assert!(warnings("buckets.new.write_quorum = 3").contains("witness its quorums need all 3 machines"));
+    assert_eq!(warnings("buckets.new.object_lock = true"), "");
+}
+
+#[test]
 fn a_dry_run_refuses_what_the_server_would() {
     let mut live = cluster("[buckets]\nthin.copies = 2\nof-bob.owner = 'bob'\nmirror.replica = true");
     (live.default_erasure, live.serving_members) = (Some("2+1".to_owned()), Some(5));

@@ -11,6 +11,7 @@ use holdfast_terminal::print::{Printer, escape_control, table};
 
 use super::output::progress_lines;
 use super::read_status;
+use super::witness::has_witness;
 
 pub fn require_support(status: &RestAnswer<LayoutStatus>) -> Result<(), Failure> {
     match field!(status.default_erasure).if_sent() {
@@ -31,7 +32,7 @@ pub async fn show(args: &RestArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-fn codes_text(status: &LayoutStatus) -> String {
+fn codes_text(status: &RestAnswer<LayoutStatus>) -> String {
     let mut lines = Vec::new();
     // Hides the cluster's own buckets, whose names begin with an underscore.
     let buckets = Vec::from_iter(status.buckets.iter().filter(|bucket| !bucket.name.starts_with('_')));
@@ -49,6 +50,9 @@ fn codes_text(status: &LayoutStatus) -> String {
         lines.extend([rows.to_string(), String::new()]);
     }
     lines.push(match status.default_erasure.as_str() {
+        OFF if has_witness(status) => {
+            "The default is off. Beside a witness each server keeps a whole copy, so there is no code.".to_owned()
+        }
         OFF => "The default is off. `holdfast cluster erasure auto --dry-run` shows what a code would save.".to_owned(),
         code => format!(
             "The default is {}, for buckets with 3 copies or the default number.",

@@ -5,19 +5,21 @@ mod member_rows;
 mod output;
 pub mod recover;
 mod wait;
+pub mod witness;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::layout::{
-    ChangePhase, ChangePreview, ChangeRequest, DEFAULT_COPIES_KEY, LayoutStatus, MemberReplacement, MemberShare,
+    ChangePhase, ChangePreviewed, ChangeRequest, DEFAULT_COPIES_KEY, LayoutStatus, MemberReplacement, MemberShare,
     MemberUpdate, PreviewedBucket, PreviewedMember,
 };
 use holdfast_client::types::zones::{ChangeWithZones, SECOND_ZONE_WORDS, ZoneTuning};
 use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Failure};
-use holdfast_terminal::input::arguments::{bucket_name, or_off};
+use holdfast_terminal::input::arguments::{OFF, bucket_name, or_off};
 use holdfast_terminal::input::byte_size::ByteSize;
 use holdfast_terminal::input::duration;
 use holdfast_terminal::print::Printer;
@@ -70,22 +72,28 @@ pub enum LayoutCommand {
         /// Names or ids of the members, or host:NAME for all disks of a host
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
+        /// Also drain this running member in the same change, such as the witness beside a lost server
+        #[arg(long, value_name = "NAME")]
+        drain: Vec<String>,
         #[command(flatten)]
         last_resort: LastResortArgs,
         #[command(flatten)]
         how: ChangeArgs,
     },
-    /// Change the zone or capacity of members
+    /// Change the zone or capacity of members, or whether one is the witness
     Set {
         /// Names or ids of the members, or host:NAME for all disks of a host
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
         /// Copies are spread over zones
-        #[arg(long, required_unless_present = "capacity")]
+        #[arg(long, required_unless_present_any = ["capacity", "witness"])]
         zone: Option<String>,
         /// A member's share is proportional to this, for example 4TB
         #[arg(long, value_name = "SIZE")]
         capacity: Option<ByteSize>,
+        /// on: the member keeps all records and its vote, but no large objects. off: a witness becomes a full member
+        #[arg(long, value_name = "STATE", value_parser = on_or_off())]
+        witness: Option<bool>,
         #[command(flatten)]
         how: ChangeArgs,
     },
@@ -166,6 +174,10 @@ pub struct LastResortArgs {
     force: bool,
 }
 
+fn on_or_off() -> impl TypedValueParser<Value = bool> {
+    PossibleValuesParser::new(["on", OFF]).map(|state| state != OFF)
+}
+
 fn throttle(text: &str) -> Result<u64, &'static str> {
     match text.trim_end_matches("/s").parse::<ByteSize>() {
         _ if text == "off" => Ok(0),
@@ -222,7 +234,8 @@ fn recovery_args(last_resort: &LastResortArgs, how: ChangeArgs) -> Result<recove
 }
 
 pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
-    let (mut request, mut zones) = (ChangeRequest::default(), ZoneTuning::default());
+    let mut whole = ChangeWithZones::default();
+    let (request, zones) = (&mut whole.change, &mut whole.zones);
     let how = match command {
         LayoutCommand::Layout { wait, rest } => return show(&rest, wait, json).await,
         LayoutCommand::Add { names, how } => {
@@ -252,10 +265,11 @@ pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
         }
         LayoutCommand::Remove {
             names,
+            drain,
             last_resort,
             how,
         } => {
-            request.remove = names;
+            (request.remove, request.drain) = (names, drain);
             (request.give_up, request.force) = (last_resort.give_up, last_resort.force);
             how
         }
@@ -263,8 +277,12 @@ pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
             names,
             zone,
             capacity,
+            witness,
             how,
         } => {
+            whole
+                .witness
+                .extend(names.iter().filter_map(|name| Some((name.clone(), witness?))));
             let capacity_bytes = capacity.map(|size| size.0);
             let update = |member| MemberUpdate {
                 member,
@@ -305,7 +323,7 @@ pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
             how
         }
     };
-    change(request, zones, &how, json).await
+    change(whole, &how, json).await
 }
 
 /// Runs `bucket set --erasure`, as a change of the layout.
@@ -314,7 +332,7 @@ pub async fn set_bucket_code(bucket: String, code: String, how: &ChangeArgs, jso
         erasure: [(bucket, code)].into(),
         ..ChangeRequest::default()
     };
-    change(request, ZoneTuning::default(), how, json).await
+    change(request.into(), how, json).await
 }
 
 async fn read_status(rest: &RestClient) -> Result<RestAnswer<LayoutStatus>, Failure> {
@@ -339,19 +357,16 @@ async fn show(args: &RestArgs, waits: bool, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-async fn change(mut request: ChangeRequest, zones: ZoneTuning, how: &ChangeArgs, json: bool) -> Result<(), Failure> {
-    request.ignore_space = how.ignore_space;
+async fn change(mut whole: ChangeWithZones, how: &ChangeArgs, json: bool) -> Result<(), Failure> {
+    whole.change.ignore_space = how.ignore_space;
+    let request = &whole.change;
     let (rest, mut out) = (how.rest.client()?, Printer::for_changes(json));
     let before = read_status(&rest).await?;
     if request.default_erasure.is_some() || !request.erasure.is_empty() {
         erasure::require_support(&before)?;
     }
-    if zones != ZoneTuning::default() && before.json().get("second_zone").is_none() {
-        let why = "the node runs a release without settings for zones";
-        return Err(Failure::new(why, "upgrade all nodes"));
-    }
-    let whole = ChangeWithZones { change: request, zones };
-    let (request, mut previews) = (&whole.change, 0_u32);
+    require_zones_and_witness(&whole, &before)?;
+    let mut previews = 0_u32;
     let (previewed, applied) = loop {
         previews += 1;
         let previewed = rest
@@ -413,15 +428,43 @@ async fn change(mut request: ChangeRequest, zones: ZoneTuning, how: &ChangeArgs,
             None => &[ChangePhase::Idle, ChangePhase::Converting],
         };
         let status = wait::until(ends, &how.rest, &before, applied.epoch, json).await?;
-        out.line(closing_sentence(preview, &status)?, || status.into_json())?;
+        out.line(closing_sentence(&previewed, &status)?, || status.into_json())?;
     }
     out.finish()
 }
 
+/// Refuses what an older node would not understand. Settings for zones and witnesses came with the same release.
+fn require_zones_and_witness(whole: &ChangeWithZones, status: &RestAnswer<LayoutStatus>) -> Result<(), Failure> {
+    let lacks = if status.json().get("second_zone").is_some() {
+        return Ok(());
+    } else if whole.zones != ZoneTuning::default() {
+        "settings for zones"
+    } else if !whole.witness.is_empty() {
+        "witnesses"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(
+        format!("the node runs a release without {lacks}"),
+        "upgrade all nodes",
+    ))
+}
+
 /// The last sentence of a layout command. Fails unless the layout has ended as the preview showed it.
-fn closing_sentence(preview: &ChangePreview, status: &LayoutStatus) -> Result<&'static str, Failure> {
+fn closing_sentence(
+    previewed: &RestAnswer<ChangePreviewed>,
+    status: &RestAnswer<LayoutStatus>,
+) -> Result<&'static str, Failure> {
+    let preview = &previewed.preview;
+    let has_its_kind = |wanted: &PreviewedMember| {
+        let [planned, present] = [&previewed.json()["preview"], status.json()]
+            .map(|answer| witness::is_witness(&answer["members"], &wanted.id));
+        planned == present || wanted.role != "serving"
+    };
     let edited: Vec<&PreviewedMember> = preview.members.iter().filter(|member| member.edited).collect();
-    if !edited.iter().all(|wanted| is_as_wanted(wanted, status))
+    if !edited
+        .iter()
+        .all(|wanted| is_as_wanted(wanted, status) && has_its_kind(wanted))
         || !preview.buckets.iter().all(|wanted| has_its_copies(wanted, status))
         || !preview
             .erasure

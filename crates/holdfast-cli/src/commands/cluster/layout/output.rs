@@ -1,7 +1,7 @@
 //! Formats the layout and a preview as text. The node writes the sentences, so the console shows the same.
 
 use holdfast_client::field;
-use holdfast_client::rest::AnswerField;
+use holdfast_client::rest::{AnswerField, RestAnswer};
 use holdfast_client::types::layout::{
     ChangePhase, ChangePreview, ChangeProgress, LayoutStatus, MemberShare, PreviewedMember,
 };
@@ -9,19 +9,21 @@ use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{escape_control, table};
 
 use super::member_rows::{member_rows, name_cells, name_titles};
+use super::witness::is_witness;
 
-pub fn status_text(status: &LayoutStatus) -> String {
+pub fn status_text(status: &RestAnswer<LayoutStatus>) -> String {
     let are_disks = status.members_are_disks;
+    let is_witness = |member: &MemberShare| is_witness(&status.json()["members"], &member.id);
     let titles = ["role", "zone", "capacity", "share", "state", "to send"];
     let mut rows = table(&[name_titles(are_disks), &titles].concat());
     for row in member_rows(&status.members, are_disks, |one| {
-        (&one.host, &one.role, &one.zone, !one.up)
+        (&one.host, &one.role, &one.zone, !one.up, is_witness(one))
     }) {
         let bytes = |of: fn(&MemberShare) -> u64| size_cell(row.iter().copied().map(of).fold(0, u64::saturating_add));
         let share = |of: fn(&MemberShare) -> f64| row_share(&row, &status.members, of, are_disks);
         let names = name_cells(are_disks, &row[0].host, row.iter().map(|member| &member.name));
         rows.add(names.into_iter().chain([
-            row[0].role.to_string(),
+            role_cell(&row[0].role, is_witness(row[0])),
             row[0].zone.clone(),
             bytes(|member| member.capacity_bytes),
             share_cell(share(|member| member.share_before), share(|member| member.share)),
@@ -50,7 +52,7 @@ pub fn preview_text(preview: &AnswerField<'_, ChangePreview>) -> String {
     let mut lines = Vec::new();
     if preview.members.iter().any(|member| member.edited) || !preview.buckets.is_empty() {
         lines.extend([
-            previewed_members(&preview.members, preview.members_are_disks),
+            previewed_members(&field!(preview.members), preview.members_are_disks),
             String::new(),
         ]);
     }
@@ -80,16 +82,20 @@ pub fn preview_text(preview: &AnswerField<'_, ChangePreview>) -> String {
     lines.join("\n")
 }
 
-fn previewed_members(members: &[PreviewedMember], are_disks: bool) -> String {
+fn previewed_members(listed: &AnswerField<'_, Vec<PreviewedMember>>, are_disks: bool) -> String {
+    let members = listed.typed();
+    let is_witness = |member: &PreviewedMember| is_witness(listed.json(), &member.id);
     let titles = ["role", "zone", "capacity", "share", "sends", "receives", "free then"];
     let mut rows = table(&[name_titles(are_disks), &titles].concat());
-    for row in member_rows(members, are_disks, |one| (&one.host, one.edited, &one.role, &one.zone)) {
+    for row in member_rows(members, are_disks, |one| {
+        (&one.host, one.edited, &one.role, &one.zone, is_witness(one))
+    }) {
         let bytes =
             |of: fn(&PreviewedMember) -> u64| size_cell(row.iter().copied().map(of).fold(0, u64::saturating_add));
         let share = |of: fn(&PreviewedMember) -> f64| row_share(&row, members, of, are_disks);
         let names = name_cells(are_disks, &row[0].host, row.iter().map(|member| &member.name));
         rows.add(names.into_iter().chain([
-            row[0].role.to_string(),
+            role_cell(&row[0].role, is_witness(row[0])),
             row[0].zone.clone(),
             bytes(|member| member.capacity_bytes),
             share_cell(share(|member| member.share_before), share(|member| member.share)),
@@ -99,6 +105,14 @@ fn previewed_members(members: &[PreviewedMember], are_disks: bool) -> String {
         ]));
     }
     rows.to_string()
+}
+
+fn role_cell(role: &str, is_witness: bool) -> String {
+    match role {
+        _ if !is_witness => role.to_owned(),
+        "serving" => "witness".to_owned(),
+        _ => format!("{role} witness"),
+    }
 }
 
 /// A row's share of the data. For disks it is normalised, because the server's shares add up to the number of copies.
@@ -127,7 +141,6 @@ fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_client::rest::RestAnswer;
     use serde_json::json;
 
     use super::*;
@@ -150,5 +163,24 @@ mod tests {
             rows(true)[..2],
             ["h00 11 disks serving z - 4 % up -", "h00 h00-d3 serving z - 0 % down -"]
         );
+    }
+
+    #[test]
+    fn a_witness_has_its_own_row_and_role() {
+        let member = |id: &str, role: &str, witness: bool| {
+            json!({"id": id, "name": id, "host": "h", "role": role, "zone": "z", "up": true,
+                   "witness": witness})
+        };
+        let members = [
+            member("a", "serving", false),
+            member("v", "spare", true),
+            member("w", "serving", true),
+        ];
+        let status = json!({"members": members, "members_are_disks": true});
+        let text = status_text(&RestAnswer::from_json(status).expect("readable"));
+        let text = Vec::from_iter(text.split_whitespace()).join(" ");
+        for row in ["h a serving z", "h w witness z", "h v spare witness z"] {
+            assert!(text.contains(row), "{text}");
+        }
     }
 }

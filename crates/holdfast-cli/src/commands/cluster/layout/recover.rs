@@ -26,6 +26,16 @@ const CATCH_UP_WITHIN: Duration = Duration::from_secs(30);
 /// How long to wait for an admitted node to join. It retries within three seconds, and then starts.
 const JOIN_WITHIN: Duration = Duration::from_secs(60);
 const ADMIT_STEP: &str = "admit";
+const END_REFILL_STEP: &str = "end_refill";
+const SINGLE_COPIES_STEP: &str = "accept_single_copies";
+/// Accepting single copies moves no data, and must not wait for an earlier change that needs the absent server.
+const ALL_PHASES: [ChangePhase; 5] = [
+    ChangePhase::Idle,
+    ChangePhase::Filling,
+    ChangePhase::Moving,
+    ChangePhase::Finishing,
+    ChangePhase::Converting,
+];
 
 /// Recover from lost disks or hosts: propose the safest step, say what it risks, and ask
 #[derive(Args, Debug)]
@@ -53,7 +63,7 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
     let (rest, mut out) = (args.rest.client()?, Printer::for_changes(json));
     note_mount_delay(&rest, json).await;
     let mut proposals = 0;
-    let (before, applied, ends_refill) = loop {
+    let (before, applied, step) = loop {
         proposals += 1;
         let is_retried = |error: &holdfast_client::Error| {
             (error.has_code("proposal_outdated") || error.has_code("layout_outdated")) && proposals < PREVIEWS_MAX
@@ -98,7 +108,7 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
                 args.admit = false;
                 await_admitted(&rest, &proposal.id, json).await?;
             }
-            Ok(applied) => break (before, applied, proposal.step == "end_refill"),
+            Ok(applied) => break (before, applied, proposal.step.clone()),
             // No retry with --yes if the next proposal might give up more or admit another node, as nobody reads it.
             Err(error) if is_retried(&error) && !((args.give_up || admits) && args.yes) => {
                 wait::note_unless_json("The cluster has changed meanwhile. Checking it again.", json);
@@ -112,7 +122,14 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
         out.line(text, || applied.into_json())?;
         return out.finish();
     }
-    if ends_refill {
+    if step == SINGLE_COPIES_STEP {
+        wait::until(&ALL_PHASES, &args.rest, &before, applied.epoch, json).await?;
+        let status = status::status_text(&rest.cluster().await?, false, None);
+        let text = format!("Large writes are accepted with a single copy. What remains:\n{status}");
+        out.lines(text, || applied.into_json())?;
+        return out.finish();
+    }
+    if step == END_REFILL_STEP {
         await_refills(&rest, json).await?;
     } else {
         wait::until(&ENDS, &args.rest, &before, applied.epoch, json).await?;
@@ -174,13 +191,14 @@ async fn without_proposal(
 }
 
 /// Waits until the admitted node has joined, so that the cluster proposes the next step. While it proposes to remove the
-/// dead member without a replacement, the node has not joined yet.
+/// dead member without a replacement, or to accept single copies, the node has not joined yet.
 async fn await_admitted(rest: &RestClient, admission: &str, json: bool) -> Result<(), Failure> {
     wait::note_unless_json("Waiting for the node to join.", json);
     let began_at = Instant::now();
     while began_at.elapsed() < JOIN_WITHIN {
         sleep(POLL_INTERVAL).await;
-        let is_next = |next: &RecoveryProposal| next.id != admission && next.step != "remove";
+        let is_next =
+            |next: &RecoveryProposal| next.id != admission && !["remove", SINGLE_COPIES_STEP].contains(&&*next.step);
         match rest.recovery().await {
             Ok(recovery) if recovery.diagnosis.is_none() || recovery.proposal.as_ref().is_some_and(is_next) => {
                 return Ok(());
@@ -213,6 +231,8 @@ fn require_consent(proposal: &RecoveryProposal, args: &RecoverArgs) -> Result<()
         "this step may lose acknowledged writes for good"
     } else if admits {
         "this step gives all keys of the cluster to a node with an empty disk"
+    } else if proposal.step == SINGLE_COPIES_STEP {
+        "after this step, one failed disk can lose new large objects"
     } else {
         "this changes the cluster as shown"
     };
@@ -250,7 +270,7 @@ async fn await_refills(rest: &RestClient, json: bool) -> Result<(), Failure> {
                 .await?
                 .proposal
                 .as_ref()
-                .is_some_and(|next| next.step == "end_refill")
+                .is_some_and(|next| next.step == END_REFILL_STEP)
             {
                 let failure = Failure::new(format!("{names} did not end the refill"), "run the command again");
                 let state = Changes::Partial("the others may have ended theirs".to_owned());

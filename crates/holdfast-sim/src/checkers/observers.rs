@@ -1,4 +1,4 @@
-//! *A get without a quorum of homes answers only if witnesses vouch for the silent homes* (rule Q6).
+//! *A get without a quorum of homes answers only if observers vouch for the silent homes* (rule Q6).
 //!
 //! An answer without that proof is wrong only if the silent homes also hide a write of that key. So this checker judges
 //! the proof itself: by which members each process has seen leave, and whose comparisons have reached it.
@@ -43,14 +43,14 @@ pub fn check(sightings: &[Vec<Sighting>], homes: &[usize], heard: &[usize], begu
         let saw_leave = |home: &usize| sightings[member][*home].left_until_us >= Some(begun_us);
         heard.contains(&member) || heard.iter().any(saw_leave)
     };
-    let has_witness = |home: usize| {
+    let has_observer = |home: usize| {
         (0..sightings.len())
             .any(|member| may_testify(member) && sightings[member][home].compared_until_us >= Some(begun_us))
     };
     let unknown = Vec::from_iter(
         homes
             .iter()
-            .filter(|home| !heard.contains(home) && !has_witness(**home)),
+            .filter(|home| !heard.contains(home) && !has_observer(**home)),
     );
-    (2 * unknown.len() > homes.len()).then(|| format!("the silent homes {unknown:?} have no witness"))
+    (2 * unknown.len() > homes.len()).then(|| format!("the silent homes {unknown:?} have no observer"))
 }

@@ -16,7 +16,7 @@ use crate::types::time::Now;
 pub(super) const HINT_NEWS_US: u64 = 15_000_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Witness {
+pub(crate) struct Observer {
     /// The members with which all shared records were compared since their last return: [`Testimony::compared`].
     compared: BTreeSet<NodeId>,
     /// The members that went down after a complete comparison with this node: [`Testimony::seen_leaving`].
@@ -25,7 +25,7 @@ pub(crate) struct Witness {
     up_since_us: BTreeMap<NodeId, u64>,
 }
 
-impl Witness {
+impl Observer {
     pub(crate) fn member_left(&mut self, member: NodeId) {
         if self.up_since_us.remove(&member).is_some() && self.compared.contains(&member) {
             self.seen_leaving.insert(member);

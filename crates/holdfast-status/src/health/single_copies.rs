@@ -1,0 +1,127 @@
+//! Proposes to accept single copies when a full witness cannot stand in for an absent server, and counts the chunks
+//! that have only one until the server has them (rule W3).
+//!
+//! **Invariant**: single copies are proposed only while large writes fail, and no spare can replace the server.
+
+use holdfast_client::types::layout::ChangeRequest;
+use holdfast_core::types::member::state::MemberState;
+use holdfast_objects::server::MemberStatus;
+
+use super::recovery::{RecoveryPlan, RecoveryStep};
+use super::{ClusterHealth, FindingKind, HealthDiagnosis, HealthFinding};
+use crate::wording::counted;
+
+/// What an operator gives up with [`RecoveryStep::AcceptSingleCopies`].
+pub(super) const SINGLE_COPY_RISKS: &[&str] = &[
+    "Each new object above 32 KiB lies on only one disk. If that disk fails or is damaged before the server is back or \
+     replaced, the object is lost, although its write was acknowledged.",
+    "Records, small objects and all that is stored now keep their copies.",
+    "This ends by itself once the server is back or replaced, and the second copies are then made.",
+];
+
+impl ClusterHealth<'_> {
+    /// Whether an uncovered member has returned, after which chunks need two copies again.
+    pub(super) fn has_uncovered_member_up(&self) -> bool {
+        (self.members_up()).any(|member| self.layout.uncovered_members().contains(&member.id))
+    }
+
+    /// How many chunks have a single copy. Each has a hint on exactly one member, so the reports add up.
+    pub(super) fn single_copy_count(&self) -> u64 {
+        let counts = self.reporting().filter_map(|(_, report)| report.single_copies);
+        counts.fold(0, u64::saturating_add)
+    }
+
+    pub(super) fn single_copy_finding(&self) -> Option<HealthFinding> {
+        let (kind, count) = (FindingKind::SecondCopyMissing, self.single_copy_count());
+        let chunks = match count {
+            0 => "no chunk is known to have".to_owned(),
+            count => counted(count, "chunk has", "chunks have"),
+        };
+        let is_uncovered = |member: &&MemberStatus| self.layout.uncovered_members().contains(&member.id);
+        let awaited = self.names_of(&Vec::from_iter(self.absent_members().filter(is_uncovered)));
+        if !awaited.is_empty() {
+            return Some(kind.says(format!(
+                "Single copies were accepted until the return of {awaited}: {chunks} only one copy."
+            )));
+        }
+        if self.absent_members().next().is_some() || !self.away_server().is_empty() {
+            return (count > 0).then(|| kind.says(format!("{chunks} only one copy.")));
+        }
+        (count > 0).then(|| HealthFinding {
+            kind,
+            text: format!("The second copies are being made: {chunks} only one so far."),
+            advice: "keep everything running until the count is 0, and the cluster has checked all copies".to_owned(),
+        })
+    }
+
+    /// Adds the witness's room to a diagnosis. If that room has run out, the diagnosis also offers single copies.
+    pub(super) fn with_witness(&self, mut found: HealthDiagnosis, findings: &[HealthFinding]) -> HealthDiagnosis {
+        let text_of = |kind| {
+            findings
+                .iter()
+                .find(|one| one.kind == kind)
+                .map(|one| format!(" {}", one.text))
+        };
+        found.risk.extend(text_of(FindingKind::WitnessStandsIn));
+        let step = found.plan.as_ref().map(|plan| plan.step);
+        let (Some(full), Some(absent)) = (text_of(FindingKind::WitnessFull), self.server_to_uncover()) else {
+            return found;
+        };
+        if step == Some(RecoveryStep::Replace) {
+            return found;
+        }
+        if matches!(found.kind, FindingKind::NodeDown | FindingKind::DiskFailed) {
+            found.kind = FindingKind::WitnessFull;
+            found.problem.push_str(&full);
+            found.others.retain(|one| one.kind != FindingKind::WitnessFull);
+        }
+        if found.kind == FindingKind::WitnessFull {
+            let replacement = if absent.iter().any(|member| member.maintenance) {
+                ""
+            } else {
+                " let a new machine join instead (`holdfast cluster token`),"
+            };
+            found.action = format!(
+                "Bring back {},{replacement} or give the witness more room. Otherwise run `holdfast recover`, which \
+                 accepts single copies.",
+                self.names_of(&absent)
+            );
+        }
+        // The step is never due, because the other ways cost no copy, and a script must not take it as a routine.
+        HealthDiagnosis {
+            action_in_recovery: None,
+            plan: Some(self.single_copy_plan(&absent)),
+            is_ready: false,
+            ..found
+        }
+    }
+
+    /// The members of the absent server, if nothing else is missing, and no other step is on its way.
+    fn server_to_uncover(&self) -> Option<Vec<&MemberStatus>> {
+        let away = self.away_server();
+        let server = self.server_of(away.first()?);
+        // A member that only this node cannot reach, or that runs with a new disk, needs another remedy.
+        let is_gone = |member: &&MemberStatus| {
+            !member.up
+                && !matches!(member.state, MemberState::Up | MemberState::Suspect)
+                && !member.is_too_old
+                && self.returning_as(member).is_none()
+                && self.server_of(member) == server
+        };
+        let is_only_loss = away.iter().all(is_gone) && self.absent_members().count() == away.len();
+        let would_help = self.has_majority() && !self.has_uncovered_member_up();
+        (is_only_loss && would_help && self.one_way_count().is_none()).then_some(away)
+    }
+
+    fn single_copy_plan(&self, absent: &[&MemberStatus]) -> RecoveryPlan {
+        let summary = format!(
+            "Accept large writes with a single copy until the return of {}.",
+            self.names_of(absent)
+        );
+        let change = Some(ChangeRequest::default());
+        RecoveryPlan {
+            uncovered: absent.iter().map(|member| member.name.clone()).collect(),
+            ..self.plan(RecoveryStep::AcceptSingleCopies, summary, absent, change)
+        }
+    }
+}
