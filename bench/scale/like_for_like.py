@@ -47,12 +47,12 @@ class Operation(NamedTuple):
 
 # The chart has two panels across, so each put stands beside its get.
 STEPS = {
-    "put-4k": Operation("put of 4 KiB", 1, 0.33, 0.2),
-    "get-4k": Operation("get of 4 KiB", 1, 0.36, 0.2),
+    "put-4k": Operation("put of 4 KiB", 1, 0.33, 0.1),
+    "get-4k": Operation("get of 4 KiB", 1, 0.23, 0.15),
     "put-1m": Operation("put of 1 MiB", 1000 / 1024, 0.8, 0.5),
-    "get-1m": Operation("get of 1 MiB", 1000 / 1024, 1.0, 0.6),
+    "get-1m": Operation("get of 1 MiB", 1000 / 1024, 0.85, 0.6),
     "put-64m": Operation("put of 64 MiB", 64 * 1000 / 1024, 1.0, 0.7),
-    "get-64m": Operation("get of 64 MiB", 64 * 1000 / 1024, 1.25, 0.8),
+    "get-64m": Operation("get of 64 MiB", 64 * 1000 / 1024, 1.0, 0.8),
 }
 
 Start = Callable[[Options, Path], AbstractContextManager[Servers]]

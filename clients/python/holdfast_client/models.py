@@ -418,9 +418,10 @@ class MemberReplacement(TypedDict):
 
 
 class MemberUpdate(TypedDict):
-    """Another zone or capacity for a member"""
+    """Another zone or capacity for a member, or whether it is a witness"""
     capacity_bytes: NotRequired[int | None]
     member: str
+    witness: NotRequired[bool | None]
     zone: NotRequired[str | None]
 
 
@@ -428,6 +429,7 @@ class ChangeRequest(TypedDict):
     """A change of the layout. Members are given by name or id. Except in `replace`, `host:NAME` stands for the members of a host. All
     parts are made at once
     """
+    accept_single_copies: NotRequired[list[str]]
     add: NotRequired[list[str]]
     based_on: NotRequired[str | None]
     cancel: NotRequired[bool]
@@ -505,6 +507,7 @@ class PreviewedMember(TypedDict):
     sends_bytes: int
     share: float
     share_before: float
+    witness: NotRequired[bool]
     zone: str
 
 
@@ -1087,6 +1090,7 @@ class Placed(TypedDict):
     host: NotRequired[str | None]
     id: str
     name: NotRequired[str | None]
+    witness: NotRequired[bool]
     zone: NotRequired[str | None]
 
 
@@ -1123,6 +1127,7 @@ class MemberShare(TypedDict):
     share: float
     share_before: float
     up: bool
+    witness: NotRequired[bool]
     zone: str
 
 
@@ -1632,13 +1637,14 @@ class ReadPlan(TypedDict):
 
 
 FindingKind: TypeAlias = Literal[
-    "data_loss", "chunk_short", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "checksums_differ",
-    "deletion_refused", "node_unreachable", "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "refilling",
-    "empty_slots", "clock_off", "clock_jumped", "event_queue_full", "maintenance", "changing", "copies_missing", "fragments_missing",
-    "catching_up", "writes_waiting", "strays_stay", "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped",
-    "replication_behind", "policy_unenforced", "import_stalled", "import_outdated", "restore_unfinished", "backup_old", "disk_low",
-    "disk_size_unknown", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy",
-    "shared_drive", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+    "data_loss", "chunk_short", "unavailable", "witness_full", "master_key_missing", "certificate_expired", "master_key_file_changed",
+    "checksums_differ", "deletion_refused", "node_unreachable", "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck",
+    "second_copy_missing", "refilling", "empty_slots", "clock_off", "clock_jumped", "event_queue_full", "maintenance", "changing",
+    "witness_low", "copies_missing", "fragments_missing", "catching_up", "writes_waiting", "strays_stay", "coding_mismatch",
+    "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "policy_unenforced", "import_stalled", "import_outdated",
+    "restore_unfinished", "backup_old", "disk_low", "disk_size_unknown", "garbage_backlog", "certificate_expiring", "unsafe_no_sync",
+    "versions_differ", "repairing", "single_copy", "shared_drive", "witness_shares_host", "witness_stands_in", "converting", "strays",
+    "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
 ]
 
 
@@ -2379,6 +2385,7 @@ class Member(TypedDict):
     state: Literal["up", "suspect", "unheard", "down", "stopped"]
     up: bool
     version: NotRequired[str | None]
+    witness: NotRequired[bool]
     zone: str
 
 

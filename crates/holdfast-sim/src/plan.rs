@@ -25,7 +25,7 @@ pub use crate::factors::FaultKind;
 pub use erasure::ErasurePlan;
 pub(crate) use hosts::most_on_one_host;
 pub use shapes::Shape;
-pub use witness::{Location, Origin, WitnessPlan};
+pub use witness::{MachineSite, Origin, WitnessPlan};
 
 /// Message life in runs that collect garbage, in milliseconds.
 const SHORT_LIFE_MS: u64 = 6_000;
@@ -146,7 +146,7 @@ pub struct SeedPlan {
     /// Machines that may replace those which `BudgetSpent` destroys.
     successors_count: usize,
     /// `None`: the founding layout stays.
-    pub changes: Option<ChangePlan>,
+    pub changes: Option<MembersPlan>,
     /// `None`: no code is ever set.
     pub erasure: Option<ErasurePlan>,
     /// `None`: no member is ever a witness.
@@ -155,7 +155,7 @@ pub struct SeedPlan {
 
 /// How the members change in a run.
 #[derive(Clone, Copy, Debug)]
-pub struct ChangePlan {
+pub struct MembersPlan {
     /// Machines that may join.
     pub joiners: usize,
     /// Operators drain no member below this number.
@@ -367,7 +367,7 @@ impl SeedPlan {
         } else {
             1
         };
-        self.changes = Some(ChangePlan {
+        self.changes = Some(MembersPlan {
             joiners: match self.witness {
                 Some(witness) => witness.machines() - self.members,
                 None if changes_members => joiners,

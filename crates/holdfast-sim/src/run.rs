@@ -33,6 +33,8 @@ const WORKING_US_MAX: u64 = 200_000_000;
 const FINISHING_US_MAX: u64 = 60_000_000;
 /// Time for a node to refill a lost disk: three message lives and some comparisons.
 const FILLING_US_MAX: u64 = 120_000_000;
+/// Time for the comparisons that end a refill of pieces beside a witness, of which one may be retried after 30 s.
+const COMPARING_US_MAX: u64 = 45_000_000;
 /// Time for a change of the members to end.
 const CHANGING_US_MAX: u64 = 300_000_000;
 /// Additional time for a change that waits for a damaged table to be set aside, which waits for the damaged pieces of
@@ -222,6 +224,7 @@ impl Run {
         self.world.check_former_homes(&mut self.monitor);
         self.world.check_pieces_at_rest(&mut self.monitor);
         self.retry_repairs();
+        self.end_piece_refills();
         self.absence();
         if !self.is_over() {
             self.world.check_budget_recovered(&mut self.monitor);
@@ -363,6 +366,19 @@ impl Run {
             !run.world.knows_damage() || run.world.now_us >= ends_us
         });
         self.world.await_scrubs(false);
+    }
+
+    /// Beside a witness, a refill of pieces lasts for two message lives after its member has reconnected (rule W3), which
+    /// all members did to converge. `BudgetRecovers` reports a refill that takes longer.
+    fn end_piece_refills(&mut self) {
+        if self.plan.witness.is_none() {
+            return;
+        }
+        let within_us = 2 * self.plan.message_life_ms * 1_000 + COMPARING_US_MAX;
+        let ends_us = self.world.now_us + within_us;
+        self.until("end the refills of pieces", within_us + 1, |run| {
+            !run.world.has_piece_refill() || run.world.now_us >= ends_us
+        });
     }
 
     /// Garbage must be removed once nothing else happens.

@@ -8,7 +8,8 @@
 //! stray, so the homes of chunks must compare with each other before the refill ends (rule W3).
 //!
 //! **Weak**: gossip does not date hints. A member that is never without hints holds up the refill, and all hints count
-//! again after a new layout, or when this node and the refilling member reconnect.
+//! again after a new layout, or when this node and the refilling member reconnect. Beside a witness, each such return
+//! also restarts the wait of two message lives, because gossip may not yet show that the disk was lost again.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

@@ -23,22 +23,22 @@ const MACHINES: [u8; 3] = [0b00_0111, 0b01_1000, 0b10_0000];
 
 /// The members that serve, and their preference list for the first partition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Shape {
+pub enum VotingShape {
     OneMachine,
     /// The third machine is a witness, and the list begins with this disk of each server.
     BesideWitness(u8),
     ThreeServers,
 }
 
-const SHAPES: [Shape; 4] = [
-    Shape::OneMachine,
-    Shape::BesideWitness(0),
-    Shape::BesideWitness(1),
-    Shape::ThreeServers,
+const SHAPES: [VotingShape; 4] = [
+    VotingShape::OneMachine,
+    VotingShape::BesideWitness(0),
+    VotingShape::BesideWitness(1),
+    VotingShape::ThreeServers,
 ];
 
 /// The old and the new shape, which are equal in a settled layout.
-pub type Shapes = [Shape; 2];
+pub type Shapes = [VotingShape; 2];
 
 /// A rule that is broken on purpose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,16 +82,16 @@ impl VoteState {
 }
 
 impl WitnessVote {
-    fn voters(&self, shape: Shape) -> u8 {
+    fn voters(&self, shape: VotingShape) -> u8 {
         match shape {
-            Shape::OneMachine => MACHINES[0],
-            Shape::BesideWitness(disk) if self.planted != Some(VoteFault::DisksCounted) => 0b1001 << disk | MACHINES[2],
-            Shape::BesideWitness(_) | Shape::ThreeServers => EVERYBODY,
+            VotingShape::OneMachine => MACHINES[0],
+            VotingShape::BesideWitness(disk) if self.planted != Some(VoteFault::DisksCounted) => 0b1001 << disk | MACHINES[2],
+            VotingShape::BesideWitness(_) | VotingShape::ThreeServers => EVERYBODY,
         }
     }
 
     /// Whether these members are a majority of the voters of each shape (rule L3).
-    fn is_majority(&self, shapes: &[Shape], members: u8) -> bool {
+    fn is_majority(&self, shapes: &[VotingShape], members: u8) -> bool {
         let mut voters = shapes.iter().map(|shape| self.voters(*shape));
         voters.all(|voters| 2 * (voters & members).count_ones() > voters.count_ones())
     }
@@ -100,7 +100,7 @@ impl WitnessVote {
     fn successors(&self, [old, new]: Shapes) -> impl Iterator<Item = Shapes> {
         let is_at_once = self.planted == Some(VoteFault::VotersMovedAtOnce);
         let change_to = move |goal| match (old, goal) {
-            (Shape::BesideWitness(_), Shape::BesideWitness(_)) if is_at_once => [goal; 2],
+            (VotingShape::BesideWitness(_), VotingShape::BesideWitness(_)) if is_at_once => [goal; 2],
             _ => [old, goal],
         };
         let changes = SHAPES.into_iter().filter(move |goal| *goal != new).map(change_to);
@@ -141,7 +141,7 @@ impl Model for WitnessVote {
 
     fn broken_promise(&self, state: &VoteState) -> Option<&'static str> {
         let newest = state.layouts.last()?;
-        let has_witness = newest.iter().all(|shape| matches!(shape, Shape::BesideWitness(_)));
+        let has_witness = newest.iter().all(|shape| matches!(shape, VotingShape::BesideWitness(_)));
         if has_witness && !MACHINES.iter().all(|gone| self.is_majority(newest, !gone)) {
             return Some(HAS_MAJORITY);
         }
@@ -161,9 +161,9 @@ impl Model for WitnessVote {
     fn situations_met(&self, before: &VoteState, step: &VoteStep, _: &VoteState) -> u32 {
         match before.layouts.last() {
             Some(&[old, new]) if *step == VoteStep::Choose([new; 2]) => match (old, new) {
-                (Shape::BesideWitness(_), Shape::BesideWitness(_)) => 0b001,
-                (Shape::OneMachine, Shape::BesideWitness(_)) => 0b010,
-                (Shape::BesideWitness(_), Shape::ThreeServers) => 0b100,
+                (VotingShape::BesideWitness(_), VotingShape::BesideWitness(_)) => 0b001,
+                (VotingShape::OneMachine, VotingShape::BesideWitness(_)) => 0b010,
+                (VotingShape::BesideWitness(_), VotingShape::ThreeServers) => 0b100,
                 _ => 0,
             },
             _ => 0,

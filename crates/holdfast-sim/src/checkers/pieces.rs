@@ -114,8 +114,10 @@ pub fn check_sites(
         };
         let (placement, copies) = (chunk.placement(layout), chunk.settings.copies());
         let do_copies_survive = || {
-            most_at_one_site(&mut layout.old_homes(chunk.partition, copies))
-                < layout.settled_settings(chunk.settings).w.into()
+            // W is at most the number of homes (rule B2).
+            let homes_count = layout.old_homes(chunk.partition, copies).count();
+            let w = homes_count.min(layout.settled_settings(chunk.settings).w.into());
+            most_at_one_site(&mut layout.old_homes(chunk.partition, copies)) < w
         };
         let does_stripe_survive = |code: Code| most_at_one_site(&mut placement.homes()) <= code.m().into();
         let is_promised =

@@ -38,14 +38,14 @@ pub enum Origin {
 
 /// Where a machine stands. The discriminant is the number of its host if members are disks, and that of its site.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Location {
+pub enum MachineSite {
     FirstServer,
     SecondServer,
     Witness,
     SpareWitness,
 }
 
-impl Location {
+impl MachineSite {
     pub(crate) const SERVERS: [Self; 2] = [Self::FirstServer, Self::SecondServer];
 }
 
@@ -55,7 +55,7 @@ pub struct WitnessPlan {
     pub servers: [usize; 2],
     pub origin: Origin,
     pub are_disks: bool,
-    /// Whether each [`Location`] is a zone. Otherwise all machines share one.
+    /// Whether each [`MachineSite`] is a zone. Otherwise all machines share one.
     pub has_sites: bool,
     /// Whether the members of the second server are half as large.
     pub has_smaller_disks: bool,
@@ -105,7 +105,7 @@ impl WitnessPlan {
             has_smaller_disks: rng.per_mille(400),
             changes_roles,
             spares_count: if factors.has(Feature::Members) {
-                1 + Location::SERVERS.len()
+                1 + MachineSite::SERVERS.len()
             } else {
                 changes_roles.into()
             },
@@ -126,13 +126,13 @@ impl WitnessPlan {
         self.members() + self.spares_count
     }
 
-    pub(crate) const fn location_of(self, machine: usize) -> Location {
+    pub(crate) const fn location_of(self, machine: usize) -> MachineSite {
         match machine.checked_sub(self.servers[0] + self.servers[1]) {
-            None if machine < self.servers[0] => Location::FirstServer,
-            None => Location::SecondServer,
-            Some(0) => Location::Witness,
-            Some(1) => Location::SpareWitness,
-            Some(further) => Location::SERVERS[further % 2],
+            None if machine < self.servers[0] => MachineSite::FirstServer,
+            None => MachineSite::SecondServer,
+            Some(0) => MachineSite::Witness,
+            Some(1) => MachineSite::SpareWitness,
+            Some(further) => MachineSite::SERVERS[further % 2],
         }
     }
 
@@ -147,13 +147,13 @@ impl WitnessPlan {
         let (location, plain) = (self.location_of(number as usize - 1), numbered_member(number));
         let site = host.unwrap_or(location as u64);
         let is_witness =
-            location == Location::SpareWitness || location == Location::Witness && self.origin != Origin::ThreeServers;
+            location == MachineSite::SpareWitness || location == MachineSite::Witness && self.origin != Origin::ThreeServers;
         Member {
             zone: format!("zone-{}", if self.has_sites { site } else { 0 }),
             host: format!("host-{}", host.unwrap_or(number)),
             capacity_bytes: match location {
                 _ if is_witness => WITNESS_BYTES,
-                Location::SecondServer if self.has_smaller_disks => SMALLER_DISK_BYTES,
+                MachineSite::SecondServer if self.has_smaller_disks => SMALLER_DISK_BYTES,
                 _ => plain.capacity_bytes,
             },
             is_witness,

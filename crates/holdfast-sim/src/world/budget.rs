@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use holdfast_core::layout::{Budget, MemberRole};
 use holdfast_core::node::Node;
+use holdfast_core::types::damage::REFILLING_KEY;
 use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::storage::{Space, Storage};
 
 use super::World;
 use crate::checkers::budget::{MachineSet, owed_when_repaired};
@@ -136,6 +138,13 @@ impl World {
     pub fn knows_damage(&self) -> bool {
         let mut nodes = self.members.iter().filter_map(|of| of.running(self.now_us));
         nodes.any(|node| node.disk_health().damage.is_damaged)
+    }
+
+    /// Whether any running member still refills its pieces (rule E8).
+    #[must_use]
+    pub fn has_piece_refill(&self) -> bool {
+        let mut running = self.members.iter().filter(|of| of.running(self.now_us).is_some());
+        running.any(|of| of.disk.store.get(Space::Meta, REFILLING_KEY) != Ok(None))
     }
 
     /// In a repaired cluster, every member must state the full budget.

@@ -12,7 +12,7 @@ use super::{Event, Process, World};
 use crate::checkers::Promise;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
-use crate::plan::{ChangePlan, FaultKind};
+use crate::plan::{MembersPlan, FaultKind};
 
 /// The autopilot's wait in milliseconds: longer than a fault, and shorter than a run.
 pub(super) const REPLACE_AFTER_MS: u64 = 16_000;
@@ -102,7 +102,7 @@ impl World {
     }
 
     /// Clients go on sending the bucket's first N, as if no row ever told them of the new one.
-    fn draw_copies(&mut self, plan: ChangePlan, member: usize) -> Option<(Situation, Vec<LayoutEdit>)> {
+    fn draw_copies(&mut self, plan: MembersPlan, member: usize) -> Option<(Situation, Vec<LayoutEdit>)> {
         let (n_min, rng) = (plan.copies_min?, &mut self.change_rng);
         let Process::Up(node) = &self.members[member].process else {
             return None;
@@ -119,7 +119,7 @@ impl World {
         })
     }
 
-    fn draw_edits(&mut self, plan: ChangePlan, layout: &Layout) -> Option<(Situation, Vec<LayoutEdit>)> {
+    fn draw_edits(&mut self, plan: MembersPlan, layout: &Layout) -> Option<(Situation, Vec<LayoutEdit>)> {
         use LayoutEdit::{Add, Cancel, Drain, Remove, Replace, Tune, Update};
         let dead = self
             .members

@@ -96,6 +96,7 @@ impl World {
         }
         let layout = &self.layout;
         let all_serve = loss.disks.iter().all(|disk| layout.is_serving(self.ids[disk]));
+        let has_lost_witness = loss.disks.iter().any(|disk| layout.is_witness(self.ids[disk]));
         let serving = layout.serving().filter(|member| !member.is_witness).count();
         let has_all_slots = (layout.codes_in_use()).all(|code| usize::from(code.width()) <= serving);
         let may_wait = all_serve && has_all_slots && loss.were_running;
@@ -106,7 +107,8 @@ impl World {
             (Remedy::Command, 2),
             // Only with short message lives does a refill end within the run.
             (Remedy::Refill, 2 * u64::from(self.plan.forgets())),
-            (Remedy::Swap, 2 * u64::from(all_serve)),
+            // No launcher's duty replaces a witness (rule W5).
+            (Remedy::Swap, 2 * u64::from(all_serve && !has_lost_witness)),
             (Remedy::Spares, 2 * u64::from(may_wait)),
             (Remedy::Shrink, 6 * u64::from(may_wait && can_shrink)),
         ];

@@ -14,7 +14,7 @@ use super::operator::join;
 use super::{ActiveFault, Event, World};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
-use crate::plan::{FaultKind, Location, Origin, WitnessPlan};
+use crate::plan::{FaultKind, MachineSite, Origin, WitnessPlan};
 use crate::truth::chunks::HeldPiece;
 
 /// The shortest and the longest time between two looks of the operator at the status.
@@ -56,7 +56,7 @@ impl World {
         }
     }
 
-    fn members_at(&self, plan: WitnessPlan, location: Location) -> impl Iterator<Item = NodeId> {
+    fn members_at(&self, plan: WitnessPlan, location: MachineSite) -> impl Iterator<Item = NodeId> {
         let machines = (0..plan.machines()).filter(move |machine| plan.location_of(*machine) == location);
         machines.map(|machine| self.ids[machine])
     }
@@ -67,7 +67,7 @@ impl World {
         let layout = node.layout();
         let is_full = self.members[self.number_of(layout.witness()?)?].disk.is_nearly_full();
         let has_losses = self.plan.factors.disks_lost_at_once() > 0;
-        Location::SERVERS.into_iter().filter(|_| is_full).find_map(|server| {
+        MachineSite::SERVERS.into_iter().filter(|_| is_full).find_map(|server| {
             let absent = Vec::from_iter(self.members_at(plan, server).filter(|id| layout.is_serving(*id)));
             let is_due = absent.iter().all(|id| !node.is_up(*id))
                 && absent.iter().any(|id| !layout.uncovered_members().contains(id))
@@ -92,7 +92,7 @@ impl World {
         let spare_witness = (spares.iter().map(|at| self.ids[*at])).find(|id| layout.is_witness(*id));
         spares.retain(|at| *at < plan.members() && !layout.is_witness(self.ids[*at]));
         let mut adds = Vec::from_iter(spares.iter().map(|at| Add(self.ids[*at])));
-        let is_third = |member: &&Member| !Location::SERVERS.contains(&plan.location_of(member.id.0 as usize - 1));
+        let is_third = |member: &&Member| !MachineSite::SERVERS.contains(&plan.location_of(member.id.0 as usize - 1));
         let third = layout.serving().find(is_third);
         match (third, spare_witness) {
             // Some operators add the second server first, and the witness later.
@@ -107,7 +107,7 @@ impl World {
     }
 
     fn join_spare_witness(&self, plan: WitnessPlan) -> Option<Command> {
-        let spare = self.members_at(plan, Location::SpareWitness).next()?;
+        let spare = self.members_at(plan, MachineSite::SpareWitness).next()?;
         let is_unborn = self.members[self.number_of(spare)?].first_layout.is_none();
         is_unborn.then(|| join(self.plan.member(spare.0)))
     }
@@ -150,8 +150,8 @@ impl World {
         if self.witness_rng.per_mille(200) {
             return;
         }
-        let of_victim = Some(plan.location_of(self.victim())).filter(|location| Location::SERVERS.contains(location));
-        let server = of_victim.unwrap_or_else(|| *self.witness_rng.pick(&Location::SERVERS));
+        let of_victim = Some(plan.location_of(self.victim())).filter(|location| MachineSite::SERVERS.contains(location));
+        let server = of_victim.unwrap_or_else(|| *self.witness_rng.pick(&MachineSite::SERVERS));
         let is_power_cut = self.witness_rng.per_mille(400);
         for machine in self
             .entrances()

@@ -178,7 +178,8 @@ fn must_read(cluster: &mut SmallCluster, at: usize, objects: Range<u128>) {
 fn pieces(cluster: &SmallCluster, machines: &Machines, object: u128) -> Vec<(usize, Piece)> {
     let mut held = Vec::new();
     for (machine, disks) in machines.iter().enumerate() {
-        let stored = disks.iter().flat_map(|at| cluster.nodes[*at].1.pieces());
+        let started = disks.iter().filter_map(|at| cluster.nodes.get(*at));
+        let stored = started.flat_map(|(_, store)| store.pieces());
         let of_chunk = stored.filter(|piece| piece.header.id == chunk_of(object));
         held.extend(of_chunk.map(|piece| (machine, piece.body.piece)));
     }
