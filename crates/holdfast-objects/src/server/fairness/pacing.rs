@@ -155,7 +155,11 @@ impl Pacer {
         let _running = queue.running.acquire().await;
         loop {
             let is_paced = self.is_paced(tenant);
-            let turn = if is_paced { account.next_turn(queue).await } else { None };
+            let turn = if is_paced {
+                self.next_turn(tenant, account, queue).await
+            } else {
+                None
+            };
             // The pacing may have ended during the pause.
             let is_paced = is_paced && self.is_paced(tenant);
             let began = Instant::now();
@@ -182,7 +186,7 @@ impl Pacer {
         let running = Arc::clone(&account.reads.running).acquire_owned().await;
         let is_paced = self.is_paced(tenant);
         let _turn = if is_paced {
-            account.next_turn(&account.reads).await
+            self.next_turn(tenant, &account, &account.reads).await
         } else {
             None
         };
@@ -228,8 +232,39 @@ impl Pacer {
         (SHARED_WRITES_MAX / batches.max(1)).clamp(PACED_WRITES_MAX, WRITES_MAX)
     }
 
+    /// Waits until the tenant has paid its debt, or is no longer paced: a longer pause would help no neighbour. The
+    /// queue's other requests wait until the guard is dropped.
+    async fn next_turn<'a>(
+        &self,
+        tenant: Tenant,
+        account: &CpuAccount,
+        queue: &'a Queue,
+    ) -> Option<MutexGuard<'a, ()>> {
+        let pause = || account.debt().min(self.paced_for(tenant));
+        if pause().is_zero() {
+            return None;
+        }
+        let turn = queue.turn.lock().await;
+        // The end is fixed now, because the tenant's other queue may add to its debt meanwhile.
+        let paid_at = Instant::now() + account.debt();
+        if !pause().is_zero() {
+            describe_counter!(PAUSES, "Pauses of costly requests in favour of other tenants.");
+            counter!(PAUSES).increment(1);
+        }
+        while Instant::now() < paid_at && self.is_paced(tenant) {
+            tokio::time::sleep_until(paid_at.min(Instant::now() + self.paced_for(tenant))).await;
+        }
+        Some(turn)
+    }
+
     fn is_paced(&self, tenant: Tenant) -> bool {
-        self.neighbours(tenant).any(|other| Instant::now() < other.paces_until)
+        !self.paced_for(tenant).is_zero()
+    }
+
+    /// How much longer a tenant is paced, unless its neighbours send further requests.
+    fn paced_for(&self, tenant: Tenant) -> Duration {
+        let until = self.neighbours(tenant).map(|other| other.paces_until).max();
+        until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
     }
 
     fn neighbours(&self, tenant: Tenant) -> impl Iterator<Item = Activity> {
@@ -262,20 +297,9 @@ impl Pacer {
 }
 
 impl CpuAccount {
-    /// Waits until the tenant may use the CPU. The queue's other requests wait until the guard is dropped.
-    async fn next_turn<'a>(&self, queue: &'a Queue) -> Option<MutexGuard<'a, ()>> {
-        let debt = || self.paid_at().saturating_duration_since(Instant::now() + BURST);
-        if debt().is_zero() {
-            return None;
-        }
-        let turn = queue.turn.lock().await;
-        let wait = debt();
-        if !wait.is_zero() {
-            describe_counter!(PAUSES, "Pauses of costly requests in favour of other tenants.");
-            counter!(PAUSES).increment(1);
-            tokio::time::sleep(wait).await;
-        }
-        Some(turn)
+    /// How long the tenant must pause until it has earned the CPU time that it has spent.
+    fn debt(&self) -> Duration {
+        self.paid_at().saturating_duration_since(Instant::now() + BURST)
     }
 
     fn charge(&self, cpu: Duration) {
@@ -325,7 +349,16 @@ mod tests {
         pacer.note_request(red);
         pacer.note_request(red);
         assert_eq!(waits(blue).await, Duration::ZERO);
-        assert_eq!(waits(red).await, 4 * SECOND - BURST);
+        assert_eq!(waits(red).await, PACED_PER_REQUEST, "blue has sent a single request");
+        let flood = async {
+            for _ in 0..1_500 {
+                pacer.note_request(blue);
+                sleep(PACED_PER_REQUEST / 2).await;
+            }
+        };
+        let ((), waited) = futures_util::future::join(flood, waits(red)).await;
+        assert_eq!(waited, 4 * SECOND - BURST - PACED_PER_REQUEST);
+        sleep(ACTIVE_FOR).await;
         pacer.account(red).charge(SECOND);
         assert_eq!(waits(red).await, Duration::ZERO, "blue has left");
     }
