@@ -1,10 +1,11 @@
-"""The figures of `crowds`, each from one run on a fresh server. By default each store has one directory and 1 GiB of memory.
+"""The figures of `crowds`, each from a fresh server. By default each store has one directory and 1 GiB of memory.
 
 A crowd's bar is what MinIO serves, up to the default size. The clients share the server's cores, so a median time far above the
 nominal one shows that the machine could not keep the rate.
 """
 
 import resource
+import statistics
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import NamedTuple
@@ -21,6 +22,8 @@ from scale.servers import Options
 
 RATIO_BAR, LISTING_S_BAR = 1.5, 1.0
 QUICK_CLIENTS, QUICK_S = 100, 4
+# A cleanup can take under a second, and single ones then differ by half.
+CLEANUP_ROUNDS = 5
 
 
 class Crowd(NamedTuple):
@@ -86,10 +89,13 @@ def beside_a_visitor(options: Options) -> Iterator[Figure]:
     ratios, listings_s, measured = {}, {}, []
     for name in (OURS, THEIRS):
         with fresh_store(options, name) as store:
-            alone = cleanup(store, "alone", batch_keys, has_visitor=False)
-            visited = cleanup(store, "visited", batch_keys, has_visitor=True)
-        ratios[name], listings_s[name] = visited.seconds / alone.seconds, visited.slowest_listing_s
-        measured.append(f"{name}: {rounded(visited.seconds)} and {rounded(alone.seconds)} s")
+            rounds = [
+                [cleanup(store, f"{kind}-{number}", batch_keys, has_visitor=kind == "visited") for kind in ("alone", "visited")]
+                for number in range(1 if options.quick else CLEANUP_ROUNDS)
+            ]
+        alone_s, visited_s = (statistics.median(one.seconds for one in same) for same in zip(*rounds, strict=True))
+        ratios[name], listings_s[name] = visited_s / alone_s, max(visited.slowest_listing_s for _, visited in rounds)
+        measured.append(f"{name}: {rounded(visited_s)} and {rounded(alone_s)} s")
     what = f"ten `DeleteObjects` of {batch_keys:,} keys beside a light visitor ÷ without one"
     yield Figure(what, ratios[OURS], "; ".join(measured), bar=RATIO_BAR, cells=cells(what, ratios))
     what, theirs = "the same key's slowest listing meanwhile", f"{THEIRS}: {rounded(listings_s[THEIRS])} s"
