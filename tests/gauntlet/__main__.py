@@ -40,6 +40,7 @@ def parse_options():
     shape = parser.add_mutually_exclusive_group()
     shape.add_argument("--absent", action="store_true", help="one disk is dead throughout the faults, and garbage must go without it")
     shape.add_argument("--sites", type=slow_links.links, metavar="MBIT:MS,...", help="run in three zones, with a link for each")
+    shape.add_argument("--witness", action="store_true", help="two servers and a witness lose each link and each machine")
     shape.add_argument("--availability", action="store_true", help="five nodes must take plain writes on both sides of partitions")
     conditions.add_options(parser)
     availability.add_options(parser.add_argument_group("with --availability"))
@@ -50,6 +51,8 @@ def parse_options():
         options.file_system = options.file_system or "ext4"
     elif options.smoke or options.light or options.scenario or options.unfenced or options.pace_s is not None:
         parser.error("--smoke, --light, --scenario, --unfenced and --pace-s need --availability")
+    if options.witness and options.old:
+        parser.error("--witness has no upgrade, because the last release cannot found that shape")
     if options.minutes is None:
         options.minutes = availability.MINUTES if options.availability else FULL_MINUTES
     return options

@@ -3,6 +3,7 @@
 Three machines of two disks found a cluster with the last release, and are upgraded. Rounds of faults follow (`nemesis.py`). All the
 while clients use every feature (`clients.py`), and the oracle judges each answer (`oracle.py`). `ending.py` has the final checks.
 `slow_links.py` can spread the machines over sites. `absence.py` can keep one member away throughout the faults.
+`witness.py` has the faults of two servers and a witness.
 """
 
 import operator
@@ -11,7 +12,7 @@ from itertools import compress, repeat
 
 from fixtures.machine import ACCESS_KEY, SECRET_KEY
 
-from gauntlet import ending, slow_links
+from gauntlet import ending, slow_links, witness
 from gauntlet.absence import AbsenceNemesis
 from gauntlet.clients import BUCKETS, EXPIRING_TAG, LIMITED_BUCKET, QUOTA_BYTES, WEIGHTS, WITH_LIFECYCLE, Client
 from gauntlet.nemesis import AT_ONCE, CHANGES, CODES, OUTAGES, Nemesis
@@ -35,10 +36,12 @@ LIFECYCLE = f"""<LifecycleConfiguration><Rule><ID>tagged</ID><Status>Enabled</St
 class FeatureRun(Run):
     def __init__(self, options, directory, conditions):
         super().__init__(options, directory, conditions)
-        if not options.old:
+        if not options.old and not options.witness:
             print("LEFT OUT: the upgrade, because no program of the last release was given with --from", flush=True)
         disks, self.offsite = (slow_links.FOUNDERS_DISKS, slow_links.OFFSITE) if options.sites else ([DISKS] * FOUNDERS, OFFSITE)
+        disks = witness.FOUNDERS_DISKS if options.witness else disks
         founders = [self.new_server(slot, binary=options.old, disk_count=count) for slot, count in enumerate(disks)]
+        founders[-1].is_witness = options.witness
         self.cluster = Deployment(self.tally, founders)
         self.cluster.store.is_upgraded = not options.old
         # The second site is also the source of the import.
@@ -60,7 +63,8 @@ class FeatureRun(Run):
 
     def make_buckets(self):
         command = self.cluster.command
-        command("cluster", "erasure", CODES[0], *AT_ONCE)
+        if not self.options.witness:
+            command("cluster", "erasure", CODES[0], *AT_ONCE)
         for bucket in (*self.buckets, LIMITED_BUCKET):
             command("mb", f"hf://{bucket}", *["--mode=strict"] * (bucket == "strict"))
         command("bucket", "set", "plain", "--erasure=off", *AT_ONCE)
@@ -123,11 +127,13 @@ class FeatureRun(Run):
     def play_faults(self):
         tally, minutes = self.tally, self.options.minutes
         kinds = (*KINDS, *slow_links.SITE_OUTAGES) if self.options.sites else KINDS
-        changes = () if self.options.absent else CHANGES
+        kinds = {*kinds} - {*OUTAGES} | {*witness.FAULTS} if self.options.witness else kinds
+        changes = () if self.options.absent or self.options.witness else CHANGES
         kinds = [kind for kind in kinds if kind in changes or kind not in CHANGES]
         required = (*kinds, *["upgrade"] * bool(self.options.old)) if minutes >= FULL_MINUTES else ()
         new_nemesis = partial(slow_links.SiteNemesis, self.oracle) if self.options.sites else Nemesis
         new_nemesis = AbsenceNemesis if self.options.absent else new_nemesis
+        new_nemesis = partial(witness.WitnessNemesis, self.oracle) if self.options.witness else new_nemesis
         nemesis = new_nemesis(self.options.seed, self.cluster, self.replica, self.new_server)
 
         def play_rounds(share, lacks_kinds):
@@ -154,6 +160,8 @@ class FeatureRun(Run):
                 self.cluster.restart(REAL_DAY_S)
                 nemesis.play_round()
             play_rounds(1, lambda: tally.missing(required))
+            if self.options.witness:
+                nemesis.finish_turns()
             if self.options.absent and not tally.violations:
                 nemesis.come_back()
                 self.figures["freed_while_absent_kib"] = nemesis.freed_bytes >> 10
@@ -164,6 +172,8 @@ class FeatureRun(Run):
         self.tally.say("the faults have ended")
         if self.options.sites:
             self.figures["crossed_mib"] = self.hosts.network.crossed() >> 20
+        if self.options.witness:
+            witness.await_rest(self.cluster)
         ending.await_queues(self.cluster)
         ending.compare("the replica before a pass", self.replica, self.oracle, "-replica")
 

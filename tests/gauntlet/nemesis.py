@@ -235,13 +235,16 @@ class Nemesis:
     @contextmanager
     def add_node(self, slot):
         server = self.new_server(slot)
+        self.join(server)
+        self.add(server)
+        self.cluster.servers.append(server)
+        yield
+
+    def join(self, server):
         server.day_s = self.cluster.servers[0].day_s
         seeds = ",".join(other.node_address for other in self.cluster.servers)
         server.flags = [f"--join={seeds}", f"--token={self.cluster.command('cluster', 'token').stdout.strip()}"]
         server.power_on()
-        self.add(server)
-        self.cluster.servers.append(server)
-        yield
 
     @contextmanager
     def add_disk(self, server):

@@ -60,11 +60,12 @@ def state_of(member):
 
 
 class Server(Machine):
-    def __init__(self, binary, work, hosts, conditions, slot, name, disk_count=1, port=9000, zone=None):
+    def __init__(self, binary, work, hosts, conditions, slot, name, disk_count=1, port=9000, zone=None, is_witness=False):
         super().__init__(binary, work, name, port, hosts.address(slot), hosts.inside(slot))
         self.hosts, self.slot, self.zone, self.disk_numbers = hosts, slot, zone, count(1)
         self.disks, self.flags, self.is_away, self.killed_workers = [], [], False, 0
         self.day_s, self.conditions, self.root = SHORT_DAY_S, conditions, work.parent / name
+        self.is_witness = is_witness
         self.timing += SETTINGS
         # The loop device below the disks and the movable wall clock, if the machine has them.
         self.device, self.clock = None, None
@@ -79,6 +80,7 @@ class Server(Machine):
     def power_on(self, *flags):
         self.conditions.hand_over(self.home, *self.disks)
         flags += (f"--zone={self.zone}",) if self.zone else ()
+        flags += ("--witness",) * self.is_witness
         self.launch(self.disks, "--allow-shared-disk", f"--unsafe-lifecycle-day-s={self.day_s}", *self.flags, *flags)
         self.hosts.started(self.launcher.pid)
         self.killed_workers = 0

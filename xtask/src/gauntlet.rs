@@ -43,7 +43,8 @@ pub fn run(arguments: &[String]) -> Outcome {
     setup::run()?;
     let root = process::workspace_root();
     let given = |name| option_value(arguments, name).map(|path| root.join(path));
-    let old = (!plays_recipes && !has_flag(arguments, "--no-upgrade"))
+    // The last release cannot found a cluster with a witness.
+    let old = (!plays_recipes && !has_flag(arguments, "--no-upgrade") && !has_flag(arguments, "--witness"))
         .then(|| given("--from").map_or_else(last_release, Ok))
         .transpose()?;
     let new = given("--binary").map_or_else(|| build::program("holdfast", CHECKED), Ok)?;
@@ -57,7 +58,7 @@ pub fn run(arguments: &[String]) -> Outcome {
             gauntlet.args([name, value]);
         }
     }
-    for flag in ["--without-root", "--absent"] {
+    for flag in ["--without-root", "--absent", "--witness"] {
         if has_flag(arguments, flag) {
             gauntlet.arg(flag);
         }

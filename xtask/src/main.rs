@@ -73,7 +73,7 @@ usage: cargo xtask COMMAND
   apps [--only NAME]... [--binary FILE]     real applications with the settings of docs/use/applications.md; needs Debian and FUSE
   faults [--minutes M] [--seed S] [--smoke] [--scenario NAME] [--binary FILE]
                                             five real nodes on five hosts under faults; needs Linux and root
-  gauntlet [--minutes M] [--seed S] [--binary FILE] [--from OLD_FILE | --no-upgrade] [--absent]
+  gauntlet [--minutes M] [--seed S] [--binary FILE] [--from OLD_FILE | --no-upgrade] [--absent | --witness]
            [--file-system TYPE] [--sector-bytes N] [--without-root] [--memory-mib N] [--sites MBIT:MS,MBIT:MS,MBIT:MS]
                                             all features, faults and an upgrade at once, judged by an oracle; needs Linux and root
   gauntlet --recipes [--seed S] [--runs N] [--nodes 1|3|5] [--only STORY,...] [--binary FILE]

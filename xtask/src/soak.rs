@@ -197,6 +197,12 @@ const SOAK: Sequence = Sequence {
             run: || faults::skip_without_hosts("the gauntlet with --absent", gauntlet::run(&["--absent".to_owned()])),
         },
         Step {
+            name: "witness",
+            proves: "the gauntlet holds on two servers and a witness, which lose each link and each machine",
+            is_beside: false,
+            run: || faults::skip_without_hosts("the gauntlet with --witness", gauntlet::run(&["--witness".to_owned()])),
+        },
+        Step {
             name: "recipes",
             proves: "the manual's recipes for disasters, rewinds and syncs destroy only what they may, in any order",
             is_beside: false,

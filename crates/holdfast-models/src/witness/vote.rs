@@ -85,7 +85,9 @@ impl WitnessVote {
     fn voters(&self, shape: VotingShape) -> u8 {
         match shape {
             VotingShape::OneMachine => MACHINES[0],
-            VotingShape::BesideWitness(disk) if self.planted != Some(VoteFault::DisksCounted) => 0b1001 << disk | MACHINES[2],
+            VotingShape::BesideWitness(disk) if self.planted != Some(VoteFault::DisksCounted) => {
+                0b1001 << disk | MACHINES[2]
+            }
             VotingShape::BesideWitness(_) | VotingShape::ThreeServers => EVERYBODY,
         }
     }
@@ -141,7 +143,9 @@ impl Model for WitnessVote {
 
     fn broken_promise(&self, state: &VoteState) -> Option<&'static str> {
         let newest = state.layouts.last()?;
-        let has_witness = newest.iter().all(|shape| matches!(shape, VotingShape::BesideWitness(_)));
+        let has_witness = newest
+            .iter()
+            .all(|shape| matches!(shape, VotingShape::BesideWitness(_)));
         if has_witness && !MACHINES.iter().all(|gone| self.is_majority(newest, !gone)) {
             return Some(HAS_MAJORITY);
         }

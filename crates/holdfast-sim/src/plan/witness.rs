@@ -146,8 +146,8 @@ impl WitnessPlan {
     pub(super) fn member(self, number: u64, host: Option<u64>) -> Member {
         let (location, plain) = (self.location_of(number as usize - 1), numbered_member(number));
         let site = host.unwrap_or(location as u64);
-        let is_witness =
-            location == MachineSite::SpareWitness || location == MachineSite::Witness && self.origin != Origin::ThreeServers;
+        let is_witness = location == MachineSite::SpareWitness
+            || location == MachineSite::Witness && self.origin != Origin::ThreeServers;
         Member {
             zone: format!("zone-{}", if self.has_sites { site } else { 0 }),
             host: format!("host-{}", host.unwrap_or(number)),

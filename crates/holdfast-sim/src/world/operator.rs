@@ -12,7 +12,7 @@ use super::{Event, Process, World};
 use crate::checkers::Promise;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
-use crate::plan::{MembersPlan, FaultKind};
+use crate::plan::{FaultKind, MembersPlan};
 
 /// The autopilot's wait in milliseconds: longer than a fault, and shorter than a run.
 pub(super) const REPLACE_AFTER_MS: u64 = 16_000;

@@ -150,7 +150,8 @@ impl World {
         if self.witness_rng.per_mille(200) {
             return;
         }
-        let of_victim = Some(plan.location_of(self.victim())).filter(|location| MachineSite::SERVERS.contains(location));
+        let of_victim =
+            Some(plan.location_of(self.victim())).filter(|location| MachineSite::SERVERS.contains(location));
         let server = of_victim.unwrap_or_else(|| *self.witness_rng.pick(&MachineSite::SERVERS));
         let is_power_cut = self.witness_rng.per_mille(400);
         for machine in self
