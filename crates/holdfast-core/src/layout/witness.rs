@@ -88,7 +88,7 @@ impl Layout {
         self.witness.is_some() || self.old_witness().is_some()
     }
 
-    /// Whether a member was started as a witness, whatever its role.
+    /// Whether the layout marks this member as a witness. Unlike [`Self::witness`], this includes spare and leaving ones.
     #[must_use]
     pub fn is_witness(&self, node: NodeId) -> bool {
         self.member(node).is_some_and(|member| member.is_witness)

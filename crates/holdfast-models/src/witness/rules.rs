@@ -20,7 +20,7 @@ pub enum WitnessFault {
     ConfirmationOutlivesDisk,
     /// A refill ends although the servers have not compared their chunks with each other.
     RefillSkipsServers,
-    /// A refill ends although a member still holds a stray.
+    /// The refill of a wiped disk is declared complete although another member still holds an undelivered stray copy.
     RefillSkipsStrays,
     /// A comparison counts for a refill while a write still relies on the lost disk.
     RefillSkipsWrites,
@@ -201,7 +201,8 @@ impl Witness {
         Some(())
     }
 
-    /// Two homes store the record, after its chunk (rule D9). A full witness still has room for it.
+    /// Writes the object's record to a quorum of two homes, once its chunk is acknowledged (rule D9). A witness that
+    /// refuses chunks for lack of space still accepts records.
     pub(super) fn write_record(state: &mut WitnessState, homes: [usize; 2]) -> Option<()> {
         let is_due = state.is_chunk_acknowledged && !state.is_record_acknowledged;
         (is_due && state.reaches(homes[0], homes[1])).then_some(())?;

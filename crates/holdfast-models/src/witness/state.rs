@@ -38,7 +38,8 @@ pub struct ChunkWrite {
     pub coordinator: u8,
     /// The members that have confirmed their copy. A confirmation still counts after its disk is lost.
     pub stored: u8,
-    /// The uncovered server, if it was down at the start. The write then needs one copy.
+    /// The server that this write skips, because it was down when the write began and an operator had accepted single
+    /// copies for it. The write quorum is then one.
     pub does_without: Option<u8>,
 }
 
@@ -115,7 +116,8 @@ impl WitnessState {
             && (!self.is_record_acknowledged || self.has_record & !lost != 0)
     }
 
-    /// A new layout restarts the write and the passes over strays (rules L4, E6).
+    /// Discards the acknowledgements that the running write and the handoffs of strays have collected, because a change of
+    /// the layout invalidates them (rules L4, E6).
     pub const fn forget_answers(&mut self) {
         (self.write, self.confirmed) = (None, [0; MEMBERS]);
     }

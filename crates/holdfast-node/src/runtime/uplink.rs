@@ -65,7 +65,7 @@ fn share_bytes_per_s(layout: &Layout, node: NodeId) -> Option<f64> {
 
 /// Whether a write's quorum can do without the copy of a chunk that goes to `to`. One copy in another zone usually
 /// completes the quorum, so the other zones take turns to get that one, and the client need not wait for more (rule
-/// Z1). Beside a witness, only the copies that the quorum needs are sent (rule W3).
+/// Z1). In a cluster with a witness no copy is spare, because a write sends only those that its quorum needs (rule W3).
 fn is_spare_copy(layout: &Layout, [from, to]: [NodeId; 2], chunk: ChunkId) -> bool {
     if layout.has_witness() {
         return false;

@@ -142,7 +142,8 @@ impl WitnessPlan {
         disks.map(|disk| self.location_of(disk) as u64).collect()
     }
 
-    /// The member with this id, as it founds or joins the cluster. `host` is `None` unless members are disks.
+    /// Builds the layout entry with which the node `number` founds or joins the cluster. `host` is the number of its
+    /// machine, and is `None` unless members are disks.
     pub(super) fn member(self, number: u64, host: Option<u64>) -> Member {
         let (location, plain) = (self.location_of(number as usize - 1), numbered_member(number));
         let site = host.unwrap_or(location as u64);

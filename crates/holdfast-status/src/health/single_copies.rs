@@ -54,7 +54,8 @@ impl ClusterHealth<'_> {
         })
     }
 
-    /// Adds the witness's room to a diagnosis. If that room has run out, the diagnosis also offers single copies.
+    /// Adds the witness's free space to a diagnosis. If the witness is full, the diagnosis also gets the recovery plan
+    /// that accepts a single copy of new chunks.
     pub(super) fn with_witness(&self, mut found: HealthDiagnosis, findings: &[HealthFinding]) -> HealthDiagnosis {
         let text_of = |kind| {
             findings

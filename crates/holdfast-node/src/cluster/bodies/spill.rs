@@ -323,7 +323,7 @@ mod tests {
     async fn a_file_without_holes_takes_no_more_slots_and_counts_until_it_is_closed() {
         let area = Arc::new(SpillArea::new(std::env::temp_dir(), || false));
         let new_slot = || area.clone().new_slot().expect("the directory is writable");
-        // No hole can be punched into a file that is open only for reading.
+        // `fallocate` fails on a read-only descriptor, which simulates a file system that cannot punch holes.
         let file = SpillFile::new(area.clone(), File::open("/dev/null").expect("it exists"));
         *area.newest.lock() = (Arc::downgrade(&file), 0);
         let (first, second) = (new_slot(), new_slot());

@@ -433,7 +433,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn four_connections_pace_others_all_the_time_only_if_they_wait_for_answers() {
         let (red, blue) = (Tenant::named("red"), Tenant::named("blue"));
-        // The first client waits for its answers. The others send 25 requests a second, evenly or in bursts.
+        // The first case is a closed-loop client, whose connections each send a request as soon as they have a response.
+        // The other two are light visitors with 25 requests a second, evenly spaced or in bursts.
         for (every_ms, answer_ms, offsets_ms, expected_ms) in [
             (100_u32, 99_u32, [0_u32, 25, 50, 75], 800_u32),
             (160, 1, [0, 40, 80, 120], 80),

@@ -107,7 +107,7 @@ impl Story {
 #[test]
 fn the_healthy_shape_has_one_sentence_and_no_tip() {
     for (mut story, _) in shapes() {
-        // The witness's disk is larger than its capacity in the layout, which gives other members a tip.
+        // The witness's disk exceeds its capacity in the layout. For a full member, the status would advise raising that.
         story.report(story.witness()).disk_bytes = Some((0, 1 << 42));
         let summary = story.judge();
         assert!(summary.findings.is_empty(), "{}", summary.sentence);
