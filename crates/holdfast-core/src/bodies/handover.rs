@@ -14,6 +14,7 @@ use crate::replica::step::Step;
 use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::random::SeededRandom;
 use crate::types::storage::StoredChunk;
+use crate::wire::LEVEL_OF_0_5;
 use crate::wire::load::Load;
 
 /// A page of the handover spans at least this many partitions, if that many are left. Each costs its homes a seek.
@@ -31,7 +32,8 @@ pub(crate) struct HeldChunk<'a> {
 #[derive(Default)]
 pub(crate) struct ChunkPage<'a> {
     pub(crate) chunks: Vec<HeldChunk<'a>>,
-    /// The page's chunks that are erasure-coded, or of which this disk still holds fragments.
+    /// The page's chunks that are erasure-coded, of which this disk still holds fragments, or whose only home is another
+    /// member.
     pub(crate) coded: Vec<StoredChunk>,
     /// The number of partitions that may have more chunks to hand over than this page contains.
     pub(crate) incomplete_partitions: u64,
@@ -60,11 +62,7 @@ impl ChunkWalk {
         }
         Self {
             cursors: cursors.into(),
-            page_length: if layout.has_codes() {
-                count_max.min(CHUNKS_MAX)
-            } else {
-                count_max
-            },
+            page_length: count_max.min(CHUNKS_MAX),
             takes_turns,
         }
     }
@@ -127,7 +125,13 @@ impl ChunkWalk {
 impl<'a> ChunkPage<'a> {
     fn add(&mut self, step: &ReplicaStep<'a>, chunk: StoredChunk) {
         let placement = Placement::of_header(step.buckets(), &chunk.header);
-        if placement.is_none_or(|placement| is_plain_copy(placement, &chunk)) {
+        // An only home reads its copy before it confirms it, which only the handover of pieces can wait for (rule E6).
+        let verifies = |home: NodeId| {
+            home != step.me() && !step.layout().is_joint() && step.membership().is_known_to_have(home, LEVEL_OF_0_5)
+        };
+        if placement
+            .is_none_or(|placement| is_plain_copy(placement, &chunk) && !placement.only_home().is_some_and(verifies))
+        {
             self.chunks.push(HeldChunk {
                 key: chunk_key(chunk.header.partition, chunk.header.id),
                 bytes: chunk.header.length.into(),

@@ -5,10 +5,12 @@
 //! fragment holds, and cuts or encodes that. A new piece keeps the header and the checksums of its sources.
 //!
 //! **Invariants.** A home confirms only the piece that its own layout wants on it, and only while it has the
-//! asker's stamp. A request waits in the replica's `MakeQueue` until there is memory for it (promise P8).
+//! asker's stamp. The only home of a chunk first reads its copy, because the asker is about to drop the last other one.
+//! A request waits in the replica's `MakeQueue` until there is memory for it (promise P8).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use bytes::Bytes;
 
 use crate::bodies::gather::{Gather, GatherFault, Gathered, Source, Wanted, note_mismatch};
 use crate::bodies::placement::{Placement, are_pieces_moving};
@@ -28,7 +30,7 @@ use crate::types::erasure::{
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
-use crate::types::storage::{ChunkHeader, ChunkWriteError, StoredPiece};
+use crate::types::storage::{ChunkHeader, ChunkWriteError, ReadError, StoredPiece};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
 use crate::wire::piece_message::{MakeOutcome, PieceReply, WantedPiece};
@@ -42,6 +44,12 @@ const GATHER_MS: u64 = 60_000;
 fn is_own(step: &ReplicaStep<'_>, wanted: &WantedPiece) -> bool {
     let placement = Placement::in_bucket(step.buckets(), wanted.id.partition, wanted.bucket, wanted.chunk_length);
     placement.and_then(|placement| placement.piece_of(step.me())) == Some(wanted.id.piece)
+}
+
+/// Whether this node is the only home of the chunk, so that no other home could repair damage that is still unnoticed.
+fn is_only_home(step: &ReplicaStep<'_>, wanted: &WantedPiece) -> bool {
+    let placement = Placement::in_bucket(step.buckets(), wanted.id.partition, wanted.bucket, wanted.chunk_length);
+    placement.and_then(Placement::only_home) == Some(step.me())
 }
 
 /// The digest of a piece that is synced, is not being removed, and is not known to be damaged.
@@ -62,10 +70,12 @@ fn safe_digest(step: &ReplicaStep<'_>, id: PieceId) -> Option<ChecksumsDigest> {
     stored.digest_of(id.piece).or(any.map(|any| any.digest))
 }
 
-/// The digest of a piece if this node can confirm it: it belongs here, is synced, and is intact (rule E6).
-pub(super) fn confirm(step: &ReplicaStep<'_>, wanted: &WantedPiece) -> Option<ChecksumsDigest> {
+/// The digest of a piece if this node can confirm it: it belongs here, is synced, and is intact (rule E6). An only
+/// home confirms nothing to others here, so that they ask it to make its copy, which it then reads.
+pub(super) fn confirm(step: &ReplicaStep<'_>, asker: NodeId, wanted: &WantedPiece) -> Option<ChecksumsDigest> {
     let may_confirm = is_own(step, wanted) || step.is_planted(Planted::CodeOutsideLayout);
-    safe_digest(step, wanted.id).filter(|_| may_confirm && !step.disk().abstains())
+    let must_verify = asker != step.me() && is_only_home(step, wanted);
+    safe_digest(step, wanted.id).filter(|_| may_confirm && !must_verify && !step.disk().abstains())
 }
 
 fn made(step: &ReplicaStep<'_>, digest: ChecksumsDigest) -> MakeOutcome {
@@ -96,13 +106,15 @@ pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), want
         MakeLane::Repairs
     };
     let has_room = step.chunks().pieces().making.has_room(lane);
+    let own_digest = safe_digest(step, id);
+    let must_verify = asker.0 != step.me() && is_only_home(step, &wanted);
     let outcome = if is_named && !is_own(step, &wanted) {
         MakeOutcome::Refused(Refusal::NotHome)
     } else if step.chunks_mut().pieces_mut().making.join(id, asker) {
         MakeOutcome::Pending
-    } else if let Some(digest) = safe_digest(step, id) {
+    } else if let Some(digest) = own_digest.filter(|_| !must_verify) {
         made(step, digest)
-    } else if let Some(refusal) = write_refusal(step) {
+    } else if let Some(refusal) = write_refusal(step).filter(|_| own_digest.is_none()) {
         step.chunks_mut().pieces_mut().note_unmade(id);
         MakeOutcome::Refused(refusal)
     } else if !has_room || step.chunks().is_being_written(id) || step.chunks().is_being_removed(id) {
@@ -114,6 +126,7 @@ pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), want
             held: held_pieces(step, id, asker.0, cause),
             stamp: step.layout().stamp(),
             is_urgent: !is_named,
+            unverified: own_digest,
         };
         step.chunks_mut().pieces_mut().making.push(lane, asker, request);
         return begin_waiting(step, lane);
@@ -220,6 +233,8 @@ fn incoming_bytes(step: &ReplicaStep<'_>, wanted: &WantedPiece, sources: &[Sourc
 }
 
 enum Stage {
+    /// Reading the copy that this disk holds already. If it is intact, it is confirmed with this digest.
+    Verifying(ChecksumsDigest),
     /// Waiting for the throttle, until this monotonic time in microseconds.
     Waiting(u64),
     /// Reading the piece's sources, with this deadline in monotonic microseconds.
@@ -273,7 +288,7 @@ impl MakePieceOp {
         let id = step.new_op();
         let mut gather = Gather::new(step, id, to_gather, sources);
         gather.exclude(step.me(), piece);
-        let stage = Stage::Waiting(step.now().after_us(wait_us));
+        let stage = (request.unverified).map_or(Stage::Waiting(step.now().after_us(wait_us)), Stage::Verifying);
         let op = Self {
             id,
             wanted,
@@ -391,7 +406,26 @@ impl Operation<ReplicaLayer> for MakePieceOp {
     }
 
     fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        if matches!(self.stage, Stage::Verifying(_)) {
+            let range = PieceRange::whole(self.wanted.id);
+            step.chunks_mut().read_piece(ChunkWaiter::Own(self.id), range);
+        }
         self.advance(step, OperationEvent::Start)
+    }
+
+    fn own_chunk_read(&mut self, step: &mut ReplicaStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
+        let Stage::Verifying(digest) = self.stage else {
+            return self.timer(step);
+        };
+        match (result, write_refusal(step)) {
+            (Ok(Some(_)), _) => self.finish(step, made(step, digest)),
+            (Err(ReadError::Overloaded), _) => self.finish(step, MakeOutcome::Refused(Refusal::Overloaded)),
+            (_, Some(refusal)) => self.fail(step, refusal),
+            (_, None) => {
+                self.stage = Stage::Waiting(step.now().mono_us);
+                self.timer(step)
+            }
+        }
     }
 
     fn reply(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, message: Message) -> Progress {

@@ -134,6 +134,12 @@ impl<'a> Placement<'a> {
         self.pieces().filter_map(|(_, home)| home)
     }
 
+    /// The home of a chunk that has a single copy and no code.
+    pub(super) fn only_home(self) -> Option<NodeId> {
+        let mut homes = self.homes();
+        homes.next().filter(|_| self.code.is_none() && homes.next().is_none())
+    }
+
     /// Whether a member should hold a piece.
     #[must_use]
     pub fn is_home(self, node: NodeId) -> bool {

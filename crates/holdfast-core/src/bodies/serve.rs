@@ -59,7 +59,7 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
             step.reply_about_piece(from, op, PieceReply::Survey { pass, result });
         }
         PieceRequest::Confirm(pieces) => {
-            let digests = pieces.iter().map(|wanted| confirm(step, wanted)).collect();
+            let digests = pieces.iter().map(|wanted| confirm(step, from, wanted)).collect();
             step.reply_about_piece(from, op, PieceReply::Confirmed(digests));
         }
         PieceRequest::Make(wanted, held) => {

@@ -198,12 +198,10 @@ impl PieceHandover {
             }
             (_, OperationEvent::PeerDown(node)) => {
                 self.give_up(node);
-                // The home may return with an empty disk. Its refill could end before the only other home has made its
-                // copy, so a stray that is dropped on the old confirmation would leave a single copy (rule W3).
-                if step.layout().has_witness() {
-                    let homes = self.offers.iter_mut().filter_map(|offer| offer.home_mut(node));
-                    homes.for_each(|home| home.state = HomeState::Unknown);
-                }
+                // The home may return with an empty disk. Its refill could end before the other homes have made their
+                // pieces, so a stray that is dropped on the old confirmation would leave too few (rule E6).
+                let homes = self.offers.iter_mut().filter_map(|offer| offer.home_mut(node));
+                homes.for_each(|home| home.state = HomeState::Unknown);
             }
             _ => {}
         }

@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use crate::layout::LayoutStamp;
-use crate::types::erasure::PieceId;
+use crate::types::erasure::{ChecksumsDigest, PieceId};
 use crate::types::ids::NodeId;
 use crate::types::storage::StoredPiece;
 use crate::wire::message::OpId;
@@ -42,6 +42,8 @@ pub(crate) struct MakeRequest {
     pub(crate) stamp: LayoutStamp,
     /// The request replaces a damaged piece, and jumps the queue because clients may be reading that piece.
     pub(crate) is_urgent: bool,
+    /// The digest of the piece if this disk holds it already. It is then read, and only made if it proves damaged.
+    pub(crate) unverified: Option<ChecksumsDigest>,
 }
 
 #[derive(Default)]
