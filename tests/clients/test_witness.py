@@ -97,6 +97,8 @@ def lose_each_machine(site, promise):
     site.s3().create_bucket(Bucket=BUCKET)
     put(site, stored, "large", 5 * MIB)
     assert_at_rest(site, stored, promise)
+    located = site.holdfast("locate", f"hf://{BUCKET}/large").stdout.splitlines()
+    assert [line.split()[1].startswith(f"node-{WITNESS}") for line in located if "no home of chunks" in line] == [True]
     assert 2 <= allocated_bytes(site.cluster.data) / len(stored["large"]) <= 2.1
 
     for node in range(3):

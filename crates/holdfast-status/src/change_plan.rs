@@ -63,6 +63,7 @@ pub async fn plan_change(
         disk: member.disk,
         stored_bytes: member.stored_bytes,
         is_refilling: member.refill.is_some(),
+        lacks_master_key: member.lacks_master_key,
     };
     let space = BTreeMap::from_iter(health.members.iter().map(|(id, member)| (*id, space_of(member))));
     let planned = PlannedChange {

@@ -70,7 +70,7 @@ export function roomLevel({ room, stored, forecast }) {
 function roomOf(overview, view) {
   if (!overview?.room) return ["away", "Unknown", ""];
   const { bytes: room, limited_by: limits } = overview.room;
-  if (room && view?.members.some((one) => !one.up && one.role === "serving") && !view.members.some((one) => one.witness)) {
+  if (room && view?.members.some((one) => !one.up && one.role === "serving") && !view.members.some((one) => one.witness && one.role === "serving")) {
     return ["watch", bytes(room), `There is more when all ${view.members_are_disks ? "disks" : "nodes"} are up.`];
   }
   const first = limits.length === 1 ? limits[0].name : "A shared file system";

@@ -36,7 +36,7 @@ impl Grace {
             return Self::WHOLE;
         }
         // A witness is small and holds no bodies at rest, so its free space must not cut running downloads short.
-        let up = (step.layout().serving()).filter(|member| !member.is_witness && step.is_up(member.id));
+        let up = step.layout().full_members().filter(|member| step.is_up(member.id));
         let disks = up.filter_map(|member| step.membership().gossip.facts_of(member.id));
         let room = disks.filter(|disk| disk.disk_total_bytes > 0).map(|disk| {
             let unusable = disk

@@ -306,7 +306,7 @@ impl Layout {
     /// Keeps the budget from rising with W until the chunks have moved, because older writes have fewer pieces. This
     /// settled layout records the increase of W as that many removed members.
     pub(crate) fn defer_raised_quorum(&mut self, joint: &Self, facts: &CodeFacts) {
-        let has_sent_all = joint.sends_chunks_first() && !joint.has_codes();
+        let has_sent_all = joint.sends_chunks_first() && !joint.handles_pieces();
         if has_sent_all {
             return;
         }

@@ -104,7 +104,7 @@ impl Layout {
     }
 
     pub(super) fn check_width(&self, code: Code) -> Result<(), LayoutRefusal> {
-        let serving = self.serving().filter(|member| !member.is_witness).count();
+        let serving = self.full_members().count();
         if serving < usize::from(code.width()) {
             return Err(LayoutRefusal::TooFewMembers { code, serving });
         }
@@ -113,7 +113,7 @@ impl Layout {
 
     pub(super) fn choose_code(&mut self, scope: Scope, choice: CodeChoice, facts: &CodeFacts) {
         let choice = if scope.is_none() { choice.code().into() } else { choice };
-        if scope == Some(SYSTEM_BUCKET) || (!self.has_codes() && choice == Codes::unset(scope)) {
+        if scope == Some(SYSTEM_BUCKET) || (!self.handles_pieces() && choice == Codes::unset(scope)) {
             return;
         }
         let row = facts.buckets.iter().find(|row| Some(row.id) == scope);
@@ -182,7 +182,7 @@ impl Layout {
         let mut emptied = self.with_role(MemberRole::Leaving).into_iter().chain(self.witness);
         let drains = emptied.any(|node| before.is_serving(node) && !before.is_witness(node));
         let widest = self.needed_codes().into_iter().max_by_key(|code| code.width());
-        let left = self.serving().filter(|member| !member.is_witness).count();
+        let left = self.full_members().count();
         match widest.filter(|code| drains && left < usize::from(code.width())) {
             Some(code) => Err(LayoutRefusal::DrainBelowCode { code, left }),
             None => Ok(()),

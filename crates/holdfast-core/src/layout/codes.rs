@@ -169,10 +169,23 @@ impl Layout {
         Ok(self)
     }
 
-    /// Whether an erasure code was ever set. This stays true, because disks may still hold fragments (rule E10).
+    /// Whether chunks are handled as pieces, which their homes make and whose strays are handed over (rules E5, E6).
+    /// That begins with the first erasure code or witness, and never ends (rule E10).
+    #[must_use]
+    pub const fn handles_pieces(&self) -> bool {
+        self.codes.is_some()
+    }
+
+    /// The same as [`Self::handles_pieces`]. It is also true beside a witness, where there is no code.
     #[must_use]
     pub const fn has_codes(&self) -> bool {
-        self.codes.is_some()
+        self.handles_pieces()
+    }
+
+    /// Whether disks may hold fragments. Beside a witness they hold none, once the last code has been converted.
+    #[must_use]
+    pub fn may_hold_fragments(&self) -> bool {
+        self.handles_pieces() && (!self.has_witness() || self.codes_in_use().next().is_some())
     }
 
     /// The erasure code that a bucket has in a partition now, or `None` for copies.

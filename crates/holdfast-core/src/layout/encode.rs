@@ -111,7 +111,7 @@ impl Layout {
         }
         let is_founding = self.stamp == LayoutStamp::FOUNDING;
         // A founding layout with a witness has no code to store.
-        let stores_codes = self.has_codes() && !(is_founding && self.has_witness());
+        let stores_codes = self.handles_pieces() && !(is_founding && self.has_witness());
         to.raw(match (is_founding, stores_codes, self.settings.members_are_disks) {
             (true, false, false) => &[FORMAT_VERSION, optimise::VERSION],
             (true, false, true) => &[DISKS_VERSION, optimise::VERSION],

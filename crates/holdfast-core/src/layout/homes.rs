@@ -34,14 +34,17 @@ impl<'a> Lists<'a> {
         &self.lists[usize::from(partition.0) % self.lists.len()]
     }
 
-    /// The first `n` members of a list. The homes of a record end with a witness, and those of a chunk before it.
+    /// Caps an N beside a witness: the homes of a record end with it, and those of a chunk before it.
+    fn capped(self, n: u8, of_chunks: bool) -> u8 {
+        let homes_max = COPIES_BESIDE_WITNESS as u8 + u8::from(!of_chunks || n == N_ALL);
+        self.witness.map_or(n, |_| n.min(homes_max))
+    }
+
+    /// The first `n` members of a list, as far as a witness allows.
     fn homes(self, partition: Partition, n: u8, of_chunks: bool) -> &'a [NodeId] {
-        let list = match self.witness {
-            None => self.of(partition),
-            Some(_) if n == N_ALL => &self.of(Partition(0))[..=COPIES_BESIDE_WITNESS],
-            Some(_) => &self.of(partition)[..COPIES_BESIDE_WITNESS + usize::from(!of_chunks)],
-        };
-        &list[..usize::from(n.max(1)).min(list.len())]
+        let are_voters = self.witness.is_some() && n == N_ALL;
+        let list = self.of(if are_voters { Partition(0) } else { partition });
+        &list[..usize::from(self.capped(n, of_chunks).max(1)).min(list.len())]
     }
 
     /// The first `width` members of a list that can hold a fragment (rule E2). A witness cannot.
@@ -64,6 +67,14 @@ impl Layout {
     #[must_use]
     pub fn homes_count(&self, n: impl Into<Copies>) -> usize {
         self.new_homes(Partition(0), n).len()
+    }
+
+    /// The N of a bucket's uncoded chunks, for the old homes and for the new ones. Unlike [`Self::n_of`], it ends before
+    /// a witness, so that the first N members of a preference list are the chunk's homes (rule W2).
+    #[must_use]
+    pub fn chunk_n(&self, copies: Copies) -> [u8; 2] {
+        let [old, new] = self.n_of(self.chunk_copies(copies));
+        [self.old_lists().capped(old, true), self.new_lists().capped(new, true)]
     }
 
     /// The preference list of a partition: all members, best first.

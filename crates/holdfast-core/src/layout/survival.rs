@@ -115,7 +115,7 @@ impl Layout {
     /// The capacity that stays unused on all members when the first member is full, if chunks have `width` pieces.
     #[must_use]
     pub fn unusable_bytes(&self, width: u8) -> u64 {
-        let storing = self.serving().filter(|member| !member.is_witness);
+        let storing = self.full_members();
         let capacity: u128 = storing.map(|member| u128::from(member.capacity_bytes)).sum();
         let used = self.room(width, 1) * self.homes_count(self.chunk_copies(width.into())) as u128;
         capacity.saturating_sub(used).try_into().unwrap_or(u64::MAX)

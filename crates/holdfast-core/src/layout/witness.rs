@@ -94,6 +94,11 @@ impl Layout {
         self.member(node).is_some_and(|member| member.is_witness)
     }
 
+    /// The serving members that have a share of the chunks, which are all but a witness.
+    pub fn full_members(&self) -> impl Iterator<Item = &Member> {
+        self.serving().filter(|member| !member.is_witness)
+    }
+
     /// The members of an absent server for which the witness no longer stands in, because an operator has accepted that
     /// new chunks have a single copy. They count as lost until they have all returned (rule W3).
     #[must_use]

@@ -289,7 +289,7 @@ impl LayoutStep<'_> {
 /// Checks that in `next` every erasure code has a member in each slot, and survives as many failures as before.
 fn require_slots(layout: &Layout, next: &Layout) -> Result<(), AutopilotObstacle> {
     for code in layout.needed_codes() {
-        if next.serving().filter(|member| !member.is_witness).count() < usize::from(code.width()) {
+        if next.full_members().count() < usize::from(code.width()) {
             return Err(AutopilotObstacle::EmptySlot { code });
         }
         if !next.survival_of(code).covers(layout.survival_of(code)) {

@@ -11,7 +11,7 @@ use holdfast_objects::storage::hidden_buckets::is_hidden;
 
 use super::moves::STUCK_AFTER_S;
 use super::{ClusterHealth, FindingKind, HealthFinding, MoveReport};
-use crate::layout_change::{NamedBucket, chunk_n, code_text, former_code, member_names};
+use crate::layout_change::{NamedBucket, code_text, former_code, member_names};
 use crate::wording::{duration_text, join_names, progress_text};
 
 impl ClusterHealth<'_> {
@@ -81,7 +81,7 @@ impl ClusterHealth<'_> {
         match buckets {
             [] => "The erasure codes are changing".to_owned(),
             [(name, row)] => {
-                let [_, n] = chunk_n(layout, row.copies());
+                let [_, n] = layout.chunk_n(row.copies());
                 let [from, to] =
                     [former_code(layout, *row), layout.target_code(row.copies())].map(|code| code_text(code, n));
                 format!("Bucket {name} converts{back} from {from} to {to}")

@@ -38,8 +38,8 @@ impl ClusterHealth<'_> {
             if damage.is_lasting {
                 return Some(self.lasting_damage(member));
             }
-            let is_counted_as_fragments = self.layout.has_codes() && self.view.members.len() > 1;
-            let pieces = report.pieces.filter(|_| !is_counted_as_fragments);
+            let is_counted_as_pieces = self.layout.handles_pieces() && self.view.members.len() > 1;
+            let pieces = report.pieces.filter(|_| !is_counted_as_pieces);
             match damage.rows.saturating_add(pieces.map_or(0, |pieces| pieces.missing)) {
                 0 => damage.is_unverified.then(|| HealthFinding {
                     kind: FindingKind::CopiesMissing,

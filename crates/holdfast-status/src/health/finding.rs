@@ -243,7 +243,8 @@ impl FindingKind {
             Self::DataLoss | Self::ChunkShort => "Data may be lost.",
             Self::ChecksumsDiffer => "Stored data disagree.",
             Self::DeletionRefused => "A safety check has stopped a deletion.",
-            Self::EmptySlots | Self::FragmentsMissing | Self::StraysStay => "Some fragments are missing.",
+            Self::EmptySlots | Self::FragmentsMissing => "Some fragments are missing.",
+            Self::StraysStay => "Some chunks are not in place.",
             Self::CodingMismatch => "Computed data have failed their check.",
             Self::Converting => "A conversion is under way.",
             Self::Unavailable => "Requests fail.",
@@ -548,7 +549,10 @@ impl FindingKind {
             Self::CodingMismatch => "run `holdfast repair`; if it happens again on the same machine, test its memory",
             Self::Converting => "nothing; `holdfast cluster erasure` shows the progress",
             Self::Strays => "nothing: the extra copies go once every fragment is in place",
-            Self::SingleCopy => "keep a backup (`holdfast backup create`), or add two nodes (`holdfast cluster token`)",
+            Self::SingleCopy => {
+                "keep a backup (`holdfast backup create`), or add two nodes (`holdfast cluster token`), of which one \
+                 may be a small witness"
+            }
             Self::SharedDrive => {
                 "stop the server, copy each further directory to a drive of its own (`cp -a`), mount that at its path, \
                  and start the server. If they are meant to share a drive, add --allow-shared-disk"

@@ -138,6 +138,7 @@ pub struct MemberHealth {
     pub metadata: Option<DiskBytes>,
     pub file_system: Option<u32>,
     pub(crate) is_full: bool,
+    pub(crate) lacks_master_key: bool,
     pub(crate) dead_bytes: u64,
     pub(crate) refill: Option<RefillProgress>,
     pub role: Option<MemberRole>,
@@ -262,6 +263,11 @@ impl ClusterHealth<'_> {
             metadata: self.metadata_space(member),
             file_system: self.reports.get(&member.id).and_then(|report| report.file_system),
             is_full: self.is_full(member),
+            lacks_master_key: (self
+                .reports
+                .get(&member.id)
+                .and_then(|report| report.master_key.as_ref()))
+            .is_some_and(|key| key.state == MasterKeyState::Missing),
             dead_bytes: self.dead_bytes(member),
             refill: self.refill_progress(member),
             role: self.layout.role(member.id),
@@ -272,12 +278,7 @@ impl ClusterHealth<'_> {
                 .and_then(|report| report.stored_bytes),
             moves: self.move_report(member),
         };
-        let mut summary = HealthSummary::new(findings, nodes);
-        if self.has_witness_and_no_code() {
-            // Strays that stay are the usual sign of missing fragments, but beside a witness they wait for copies.
-            let [fragments, copies] = [FindingKind::StraysStay, FindingKind::CopiesMissing].map(FindingKind::headline);
-            summary.headline = summary.headline.replace(fragments, copies);
-        }
+        let summary = HealthSummary::new(findings, nodes);
         let diagnosis = self.diagnose(&summary.findings, &idle_disks);
         HealthSummary {
             protection: Some(self.protection().clone()),

@@ -33,12 +33,9 @@ impl ClusterHealth<'_> {
             .members_up()
             .filter(|member| piece_facts(member).is_refilling && !self.is_refilling(member));
         findings.extend(rebuilding.map(|member| self.chunk_refill_finding(member)));
-        // Reports missing pieces only with erasure codes, because `damage.rs` reports the damaged copies without them.
-        findings.extend(self.unmade_pieces().filter(|_| self.layout.has_codes()));
-        findings.extend(match self.strays() {
-            Some(finding) if self.has_witness_and_no_code() => self.strays_beside_witness(finding),
-            finding => finding,
-        });
+        // Reports missing pieces only where chunks are pieces. Elsewhere `damage.rs` reports the damaged copies.
+        findings.extend(self.unmade_pieces().filter(|_| self.layout.handles_pieces()));
+        findings.extend(self.strays().and_then(|finding| self.strays_beside_witness(finding)));
         findings.extend(self.failed_checks());
         findings
     }
@@ -128,14 +125,14 @@ impl ClusterHealth<'_> {
         };
         let text = format!("Chunks with the code {code} have as few as {fewest} of their {width} fragments: {margin}.");
         let mut finding = FindingKind::FragmentsMissing.says(text);
-        if fewest == self.layout.serving().count() {
+        if fewest == self.layout.full_members().count() {
             "stop nothing until the code fits again".clone_into(&mut finding.advice);
         }
         (fewest < width).then_some(finding)
     }
 
     fn empty_slots(&self, code: Code) -> Option<HealthFinding> {
-        let (width, serving) = (usize::from(code.width()), self.layout.serving().count());
+        let (width, serving) = (usize::from(code.width()), self.layout.full_members().count());
         (serving < width).then(|| {
             FindingKind::EmptySlots.says(format!(
                 "The code {code} needs {width} {}, and only {serving} serve: {} of each chunk cannot be stored.",
@@ -157,10 +154,10 @@ impl ClusterHealth<'_> {
     fn unmade_pieces(&self) -> Option<HealthFinding> {
         let (reports, names) = self.piece_reports(|report| report.missing > 0)?;
         let count = reports.iter().map(|report| report.missing).fold(0, u64::saturating_add);
-        let (kind, one, many) = if self.has_witness_and_no_code() {
-            (FindingKind::CopiesMissing, "copy of a chunk is", "copies of chunks are")
-        } else {
+        let (kind, one, many) = if self.layout.may_hold_fragments() {
             (FindingKind::FragmentsMissing, "fragment is", "fragments are")
+        } else {
+            (FindingKind::CopiesMissing, "copy of a chunk is", "copies of chunks are")
         };
         let pieces = counted(count, one, many);
         Some(kind.says(format!("{pieces} missing or damaged on {names}, and not rebuilt yet.")))
@@ -177,7 +174,7 @@ impl ClusterHealth<'_> {
             stay_s = stay_s.min(self.now_ms.saturating_sub(returned_ms) / 1_000);
         }
         let chunks = counted(most, "chunk", "chunks");
-        let awaited = if self.layout.has_codes() && !self.has_witness_and_no_code() {
+        let awaited = if self.layout.may_hold_fragments() {
             "fragments are in place"
         } else {
             "homes have them"
@@ -196,10 +193,10 @@ impl ClusterHealth<'_> {
             let (_, names) = self.piece_reports(is_meant)?;
             Some(kind.says(format!("In the last hour, {names} found {what}.")))
         };
-        let short = if self.has_witness_and_no_code() {
-            "objects with a chunk that no disk has: they cannot be read"
-        } else {
+        let short = if self.layout.may_hold_fragments() {
             "objects with too few fragments on all disks: they cannot be read"
+        } else {
+            "objects with a chunk that no disk has: they cannot be read"
         };
         let findings = [
             found(FindingKind::ChunkShort, |report| report.short, short),

@@ -441,7 +441,7 @@ impl ClusterHealth<'_> {
             let action = "Make a backup, and run `holdfast recover --give-up`. Erase nothing.";
             return Some(NextStep::proposed(action, plan));
         }
-        let is_too_wide = |code: Code| self.layout.serving().count() < code.width().into();
+        let is_too_wide = |code: Code| self.layout.full_members().count() < code.width().into();
         let is_short = self.too_few_nodes().is_some() || self.layout.needed_codes().into_iter().any(is_too_wide);
         let is_full = |member: &MemberStatus| {
             self.is_full(member) && !self.is_only_metadata_full(member) && !self.is_the_witness(member)
@@ -463,7 +463,7 @@ impl ClusterHealth<'_> {
             };
             let summary = format!("{purpose} {}.", self.names_of(&spares));
             let plan = self.plan(RecoveryStep::Add, summary, &spares, Some(change));
-            NextStep::proposed("Run `holdfast recover`, which gives the spares their share.", plan)
+            NextStep::proposed(self.adding_action(&spares), plan)
         })
     }
 

@@ -11,10 +11,8 @@ use super::recovery::{RecoveryPlan, RecoveryStep};
 use super::{ClusterHealth, FindingKind, HealthDiagnosis, HealthFinding};
 use crate::wording::counted;
 
-/// What an operator gives up with [`RecoveryStep::AcceptSingleCopies`].
+/// The bounds of [`RecoveryStep::AcceptSingleCopies`]. The preview's warning, which follows them, states the risk.
 pub(super) const SINGLE_COPY_RISKS: &[&str] = &[
-    "Each new object above 32 KiB lies on only one disk. If that disk fails or is damaged before the server is back or \
-     replaced, the object is lost, although its write was acknowledged.",
     "Records, small objects and all that is stored now keep their copies.",
     "This ends by itself once the server is back or replaced, and the second copies are then made.",
 ];

@@ -28,9 +28,13 @@ impl ClusterHealth<'_> {
                 advice: RECOVER.to_owned(),
             });
         }
+        // A witness is added together with the other spares, so that the data move only once.
+        let is_witness = |spare: &&MemberStatus| self.layout.is_witness(spare.id);
+        let adds_witness = self.spares_that_fit().iter().any(is_witness);
         for spare in self.spare_disks() {
             if swaps.iter().all(|(_, new)| new.id != spare.id) {
-                further.entry(self.host(spare.id)).or_default().push(spare);
+                let host = (!adds_witness).then(|| self.host(spare.id));
+                further.entry(host).or_default().push(spare);
             }
         }
         for spares in further.into_values() {
@@ -39,7 +43,7 @@ impl ClusterHealth<'_> {
                 1 => (format!("The disk {places} is a spare, and holds no objects."), "it"),
                 _ => (format!("The disks {places} are spares, and hold no objects."), "them"),
             };
-            let arguments = Vec::from_iter(spares.iter().map(|spare| self.argument(spare))).join(" ");
+            let arguments = self.arguments(&spares);
             findings.push(HealthFinding {
                 kind: FindingKind::DiskUnused,
                 text,
@@ -95,6 +99,20 @@ impl ClusterHealth<'_> {
         } else {
             quote(&member.name)
         }
+    }
+
+    /// How to add spares. A witness changes the cluster's shape, which only the preview of `cluster add` describes.
+    pub(super) fn adding_action(&self, spares: &[&MemberStatus]) -> String {
+        if spares.iter().any(|spare| self.layout.is_witness(spare.id)) {
+            let arguments = self.arguments(spares);
+            format!("Run `holdfast cluster add {arguments}`, which first shows what changes.")
+        } else {
+            "Run `holdfast recover`, which gives the spares their share.".to_owned()
+        }
+    }
+
+    pub(super) fn arguments(&self, members: &[&MemberStatus]) -> String {
+        Vec::from_iter(members.iter().map(|member| self.argument(member))).join(" ")
     }
 
     /// The spare disks that could be added. A second witness can only replace the first.

@@ -94,7 +94,7 @@ impl ClusterHealth<'_> {
                  --capacity {size}`.",
                 self.names_of(&grown),
                 bytes_text(bytes),
-                Vec::from_iter(grown.iter().map(|member| self.argument(member))).join(" ")
+                self.arguments(&grown)
             )
         };
         by_size.into_iter().map(tip).collect()

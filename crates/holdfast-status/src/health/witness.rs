@@ -54,11 +54,6 @@ impl ClusterHealth<'_> {
         self.witness().is_some_and(|witness| witness.id == member.id)
     }
 
-    /// Whether no finding may speak of fragments. A layout with a witness claims to have codes even if it has none.
-    pub(super) fn has_witness_and_no_code(&self) -> bool {
-        self.layout.has_witness() && self.layout.codes_in_use().next().is_none()
-    }
-
     /// The serving members other than the witness: those that accept chunks now, and those that are down or full.
     fn able_and_unable(&self) -> (Vec<&MemberStatus>, Vec<&MemberStatus>) {
         let stores = |member: &&MemberStatus| self.layout.is_serving(member.id) && !self.layout.is_witness(member.id);
@@ -260,9 +255,12 @@ impl ClusterHealth<'_> {
         })
     }
 
-    /// Reports the strays of a cluster with a witness and no code. While a server is away they are expected, and the
+    /// Adapts the finding on strays to a witness without a code. While a server is away they are expected, and the
     /// finding about the witness's room covers them.
     pub(super) fn strays_beside_witness(&self, mut finding: HealthFinding) -> Option<HealthFinding> {
+        if !self.layout.has_witness() || self.layout.may_hold_fragments() {
+            return Some(finding);
+        }
         if finding.kind == FindingKind::Strays {
             "nothing: the extra copies go once both servers have theirs".clone_into(&mut finding.advice);
         }

@@ -5,7 +5,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 
 use super::codes::code_text;
-use super::witness::{full_members, lasting_code};
+use super::witness::lasting_code;
 use crate::wording::bytes_text;
 
 /// Unusable space gets a tip if it exceeds a tenth of the capacity. Disks of one nominal size differ by less.
@@ -45,7 +45,8 @@ pub fn auto_advice(layout: &Layout) -> Option<String> {
 pub(crate) fn unusable_space(layout: &Layout) -> Option<String> {
     let code = lasting_code(layout, layout.default_code());
     let unusable = layout.unusable_bytes(code.map_or(N_DEFAULT, Code::width));
-    let capacity = full_members(layout)
+    let capacity = layout
+        .full_members()
         .map(|member| member.capacity_bytes)
         .fold(0, u64::saturating_add);
     (unusable > capacity / UNUSABLE_DIVISOR).then(|| {

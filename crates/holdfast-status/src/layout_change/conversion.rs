@@ -21,7 +21,7 @@ use super::failure_sentence::failure_sentence;
 use super::preview::PlannedChange;
 use super::refusal::{member_noun, members_text};
 use super::witness::lasting_code;
-use super::{NamedBucket, chunk_n, throttled_unit};
+use super::{NamedBucket, throttled_unit};
 use crate::layout_change::shares::{MemberShares, StorageForm, add_shares, coded_bytes_min};
 use crate::wording::{bytes_text, counted, duration_text};
 
@@ -372,7 +372,7 @@ impl PlannedChange<'_> {
         for code in &BTreeSet::from_iter(of_buckets.chain(new_default)) {
             let n = self
                 .converting_buckets()
-                .map(|(_, row)| chunk_n(self.next, row.copies())[1])
+                .map(|(_, row)| self.next.chunk_n(row.copies())[1])
                 .max();
             let (coded, copies) = (
                 self.next.survival_of(*code),
@@ -390,8 +390,8 @@ impl PlannedChange<'_> {
                 ));
             }
         }
-        if self.next.has_codes() && !self.before.has_codes() && !self.next.names_default_n() && !self.next.has_witness()
-        {
+        let begins_pieces = self.next.handles_pieces() && !self.before.handles_pieces();
+        if begins_pieces && !self.next.names_default_n() && !self.next.has_witness() {
             let cause = match self.next.needed_codes().first() {
                 Some(_) => "After the first code",
                 None => "The layout records `off` like a code. After that",

@@ -6,10 +6,10 @@ use holdfast_client::types::layout::{ChangePreview, PreviewedBucket};
 use holdfast_core::layout::{COPIES_BESIDE_WITNESS, Layout, LayoutEdit, N_DEFAULT, N_RAISED, N_RAISED_MAX};
 use holdfast_core::types::bucket::BucketSettings;
 
+use super::PlannedChange;
 use super::failure_sentence::tolerance_text;
 use super::tolerance::tolerances;
 use super::zones::with_durable_zones;
-use super::{PlannedChange, chunk_n};
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::{bytes_text, copies_text, join_names};
 
@@ -106,7 +106,7 @@ impl PlannedChange<'_> {
     fn bucket(&self, name: &str, row: BucketSettings) -> (PreviewedBucket, Vec<String>) {
         let ([old, _], [_, new]) = (settings_in(self.before, row), settings_in(self.next, row));
         let (had, has) = (self.before.homes_count(old.n), self.next.homes_count(new.n));
-        let chunks_had = self.before.homes_count(chunk_n(self.before, row.copies())[0]);
+        let chunks_had = self.before.homes_count(self.before.chunk_n(row.copies())[0]);
         let has_witness = self.next.witness().is_some();
         let chunks_has = if has_witness {
             has.min(COPIES_BESIDE_WITNESS)

@@ -211,7 +211,9 @@ pub(super) fn tolerance_text(layout: &Layout, tolerance: Option<FailureTolerance
         Some(tolerance) if layout.settings().members_are_disks => text_for_disks(layout, tolerance),
         Some(FailureTolerance { nodes: 0, .. }) => "the next failure of a node can make requests fail".to_owned(),
         Some(FailureTolerance { nodes, zones: 0, .. }) => {
-            format!("any {} may fail, but not a whole zone", counted(nodes, "node", "nodes"))
+            let has_zones = group_sizes(layout.serving(), |member| &member.zone).len() > 1;
+            let exception = if has_zones { ", but not a whole zone" } else { "" };
+            format!("any {} may fail{exception}", counted(nodes, "node", "nodes"))
         }
         Some(FailureTolerance { nodes, zones, .. }) => format!(
             "any {} or {} may fail",

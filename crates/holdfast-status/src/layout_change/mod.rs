@@ -56,8 +56,8 @@ pub(crate) use request::resolve_request;
 pub(crate) use shared_drives::{DriveGroups, SharedDrives};
 pub(crate) use take_over::check_take_over;
 pub(crate) use tolerance::bucket_codes;
+pub(crate) use witness::gets_new_witness;
 pub use witness::warning_beside_witness;
-pub(crate) use witness::{chunk_n, gets_new_witness};
 pub use zones::zone_rule_name;
 pub(crate) use zones::{is_second_zone_unenforced, zone_advice};
 
@@ -124,9 +124,9 @@ pub fn named_buckets(registry: &CachedRegistry) -> Vec<NamedBucket<'_>> {
 /// The most copies of any bucket's chunks, before a joint layout and after it. Shares and bytes are counted for this
 /// N, which leaves a witness out.
 pub fn largest_n(layout: &Layout, buckets: &[NamedBucket<'_>]) -> [u8; 2] {
-    let each = buckets.iter().map(|(_, row)| chunk_n(layout, row.copies()));
+    let each = buckets.iter().map(|(_, row)| layout.chunk_n(row.copies()));
     each.reduce(|most, n| [most[0].max(n[0]), most[1].max(n[1])])
-        .unwrap_or_else(|| chunk_n(layout, N_DEFAULT.into()))
+        .unwrap_or_else(|| layout.chunk_n(N_DEFAULT.into()))
 }
 
 /// Counts the partitions of which each member is a home, before a joint layout and after it.

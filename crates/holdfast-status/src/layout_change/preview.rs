@@ -16,7 +16,6 @@ use super::copies::bucket_summary;
 use super::failure_sentence::{failure_sentence, tolerance_text};
 use super::refusal::{leaves_no_copy, member_noun, members_text};
 use super::tolerance::{bucket_codes, group_sizes, tolerances};
-use super::witness::full_members;
 use super::zones::{with_durable_zones, zone_advice};
 use super::{
     NamedBucket, SharedDrives, gets_new_witness, largest_n, member_names, one_disk_warning, partition_counts,
@@ -33,6 +32,7 @@ pub(crate) struct MemberSpace {
     pub(crate) disk: Option<DiskBytes>,
     pub(crate) stored_bytes: Option<u64>,
     pub(crate) is_refilling: bool,
+    pub(crate) lacks_master_key: bool,
 }
 
 /// A proposed layout change, with all inputs of its preview.
@@ -120,6 +120,7 @@ impl PlannedChange<'_> {
             self.removal_warnings(&preview),
             self.empty_slot_warnings(),
             Vec::from_iter(self.lock_warning()),
+            Vec::from_iter(self.master_key_warning()),
             self.warnings(&preview),
             self.host_warnings(),
             self.witness_warnings(),
@@ -156,8 +157,10 @@ impl PlannedChange<'_> {
     fn balance(&self, counts: &BTreeMap<NodeId, [u64; 2]>) -> f64 {
         let capacity = |member: &Member| member.capacity_bytes.max(1) as f64;
         let held = |member: &Member| counts[&member.id][1] as f64;
-        let even = full_members(self.next).map(held).sum::<f64>() / full_members(self.next).map(capacity).sum::<f64>();
-        full_members(self.next)
+        let even =
+            self.next.full_members().map(held).sum::<f64>() / self.next.full_members().map(capacity).sum::<f64>();
+        self.next
+            .full_members()
             .map(|member| held(member) / capacity(member) / even)
             .fold(1.0, f64::max)
     }
@@ -338,7 +341,7 @@ impl PlannedChange<'_> {
 
     /// Warns if too few members are left for a code. Such a drain is refused, but not a dead one's removal (rule E8).
     fn empty_slot_warnings(&self) -> Vec<String> {
-        let [before, left] = [self.before, self.next].map(|layout| full_members(layout).count());
+        let [before, left] = [self.before, self.next].map(|layout| layout.full_members().count());
         let codes = bucket_codes(self.next, self.buckets).into_keys();
         let too_wide = codes.filter(|code| left < before.min(code.width().into()));
         let until = match self.next.witness() {
@@ -352,6 +355,21 @@ impl PlannedChange<'_> {
             )
         };
         too_wide.map(warning).collect()
+    }
+
+    /// Names the members that begin to serve without the master key, whether they are added or replace others.
+    fn master_key_warning(&self) -> Option<String> {
+        let keyless = (self.members.iter())
+            .filter(|(_, space)| space.lacks_master_key)
+            .map(|(node, _)| *node);
+        let begins = |node: &NodeId| self.next.is_serving(*node) && !self.before.is_serving(*node);
+        let names = member_names(self.next, keyless.filter(begins));
+        (!names.is_empty()).then(|| {
+            format!(
+                "The master key is wrong or missing on {names}, so requests for encrypted objects fail there. Give it \
+                 by --master-key-file."
+            )
+        })
     }
 
     /// Names the buckets with object lock if the change may lose versions, or leaves them few copies (rule V8).
@@ -380,7 +398,7 @@ impl PlannedChange<'_> {
         };
         let [copies_before, copies] = [self.before, self.next].map(|layout| layout.homes_count(of_chunks));
         let [zones_before, zones] = [self.before, self.next].map(|layout| {
-            BTreeSet::from_iter(full_members(layout).map(|member| member.zone.as_str()))
+            BTreeSet::from_iter(layout.full_members().map(|member| member.zone.as_str()))
                 .len()
                 .min(usize::from(n))
         });

@@ -69,6 +69,7 @@ fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Va
         }),
         stored_bytes: Some(300 << 30),
         is_refilling: false,
+        lacks_master_key: false,
     };
     let members: BTreeMap<_, _> = before.members().iter().map(|member| (member.id, space())).collect();
     let quorums = &QuorumsInUse::from([(3, 2)]);

@@ -74,7 +74,7 @@ pub(crate) fn bucket_codes(layout: &Layout, buckets: &[NamedBucket<'_>]) -> BTre
         .iter()
         .map(|(_, row)| (row.copies(), settings_in(layout, *row)[1].w));
     let rows = rows.chain(buckets.is_empty().then_some((by_default, N_DEFAULT / 2 + 1)));
-    for (copies, w) in rows.take_while(|_| layout.has_codes()) {
+    for (copies, w) in rows.take_while(|_| layout.handles_pieces()) {
         for code in layout.codes_of(copies).into_iter().flatten() {
             let least = codes.entry(code).or_insert(w);
             *least = w.min(*least);

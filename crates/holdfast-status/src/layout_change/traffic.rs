@@ -10,7 +10,7 @@ use holdfast_core::layout::{DEFAULT_COPIES, MemberRole};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
 
-use super::{NamedBucket, PlannedChange, chunk_n, largest_n, partition_counts};
+use super::{NamedBucket, PlannedChange, largest_n, partition_counts};
 use crate::layout_change::shares::StorageForm;
 
 /// A group of buckets whose data move in the same way.
@@ -43,7 +43,7 @@ impl PlannedChange<'_> {
             match self.next.n_of(self.next.chunk_copies(row.copies())) {
                 [old, new] if old == new => others.push((name, *row)),
                 _ => groups.push(BucketGroup {
-                    n: chunk_n(self.next, row.copies()),
+                    n: self.next.chunk_n(row.copies()),
                     code: None,
                     partition_bytes: self
                         .bucket_bytes

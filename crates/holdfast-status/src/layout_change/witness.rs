@@ -8,7 +8,7 @@ use holdfast_client::types::layout::ChangePreview;
 use holdfast_core::layout::{
     COPIES_BESIDE_WITNESS, DEFAULT_COPIES, Layout, LayoutEdit, Member, N_DEFAULT, WitnessMisfit,
 };
-use holdfast_core::types::bucket::{BucketSettings, Copies};
+use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::storage::witness_reserve_bytes;
@@ -22,22 +22,9 @@ use crate::wording::{bytes_text, join_names};
 /// The number of hosts with which a cluster can lose one.
 const HOSTS_FOR_MAJORITY: usize = 3;
 
-/// The N of a bucket's uncoded chunks, for the old homes and for the new ones. Unlike [`Layout::n_of`], it ends before
-/// a witness, so that the first N members of a preference list are the chunk's homes (rule W2).
-pub(crate) fn chunk_n(layout: &Layout, copies: Copies) -> [u8; 2] {
-    let [old, new] = layout.n_of(layout.chunk_copies(copies));
-    let capped = |(n, witness): (u8, Option<NodeId>)| witness.map_or(n, |_| n.min(COPIES_BESIDE_WITNESS as u8));
-    [(old, layout.old_witness()), (new, layout.witness())].map(capped)
-}
-
 /// Whether `next` has a witness that has not finished copying the records.
 pub(crate) fn gets_new_witness(before: &Layout, next: &Layout) -> bool {
     next.witness().is_some() && next.witness() != before.old_witness()
-}
-
-/// The serving members that have a share of the chunks, which are all but a witness.
-pub(super) fn full_members(layout: &Layout) -> impl Iterator<Item = &Member> {
-    layout.serving().filter(|member| !member.is_witness)
 }
 
 /// A code that `layout` names, unless it will be converted to copies because a witness serves (rule W2).
@@ -49,7 +36,13 @@ pub(super) fn lasting_code(layout: &Layout, code: Option<Code>) -> Option<Code> 
 pub fn warning_beside_witness(settings: BucketSettings) -> Option<String> {
     let [r, w] = [settings.r, settings.w].map(|count| usize::from(count.min(N_DEFAULT)));
     let needs_all = all_members_needed(r, w, N_DEFAULT.into(), "machines", false);
-    if settings.n <= N_DEFAULT {
+    if settings.n < N_DEFAULT {
+        return Some(format!(
+            "Beside a witness, only a bucket with {N_DEFAULT} copies can lose any machine. Run `holdfast cluster \
+             copies BUCKET {N_DEFAULT}`."
+        ));
+    }
+    if settings.n == N_DEFAULT {
         return needs_all;
     }
     Some(format!(
@@ -112,7 +105,7 @@ fn shape_warnings(layout: &Layout, buckets: &[NamedBucket<'_>]) -> Vec<String> {
         return Vec::new();
     };
     let mut warnings = Vec::new();
-    if full_members(layout).any(|member| member.host == *host) {
+    if layout.full_members().any(|member| member.host == *host) {
         warnings.push(format!(
             "The witness {name} shares the host {host} with a server, so the loss of that host stops requests. Run the \
              witness on a third machine."
@@ -129,7 +122,7 @@ fn shape_warnings(layout: &Layout, buckets: &[NamedBucket<'_>]) -> Vec<String> {
             "Both copies of a large object will lie on the host {host}, whose loss destroys it. Add a second server."
         )
     }));
-    let servers = hosts_count(full_members(layout));
+    let servers = hosts_count(layout.full_members());
     if servers >= HOSTS_FOR_MAJORITY {
         warnings.push(format!(
             "{servers} servers need no witness, and {name} only costs large objects their third copy. Leave it out, or \
@@ -193,14 +186,15 @@ impl PlannedChange<'_> {
                 "The default is lowered from {had} to {has} copies of each record, one on each machine."
             ));
         }
-        let [(form_before, bytes_before), (form, bytes)] = [self.before, self.next].map(usable_space);
-        lines.push(format!(
-            "Usable space: about {} with {}, instead of {} with {}.",
-            bytes_text(bytes),
-            form.text(),
-            bytes_text(bytes_before),
-            form_before.text()
-        ));
+        let [before, after] = [self.before, self.next].map(|layout| {
+            let (form, bytes) = usable_space(layout);
+            format!("{} with {}", bytes_text(bytes), form.text())
+        });
+        lines.push(if before == after {
+            format!("Usable space stays about {after}.")
+        } else {
+            format!("Usable space: about {after}, instead of {before}.")
+        });
         lines
     }
 
@@ -275,7 +269,7 @@ impl PlannedChange<'_> {
         warnings.extend(self.newly_uncovered().map(|absent| {
             format!(
                 "New objects above 32 KiB will have only 1 copy for as long as {absent} cannot be reached. If the disk \
-                 with that copy fails meanwhile, they are lost."
+                 with that copy fails or is damaged meanwhile, they are lost, although their writes were acknowledged."
             )
         }));
         if self.gains_witness() {

@@ -39,7 +39,7 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(300);
 /// After a preview has asked for sizes, reports include the size of the store for this long.
 const SIZE_WANTED_FOR: Duration = Duration::from_secs(2);
 /// How long a measured size of the store is reported. An older one is from an earlier preview, or the disk hangs.
-const SIZE_VALID_FOR: Duration = Duration::from_secs(10);
+pub(super) const SIZE_VALID_FOR: Duration = Duration::from_secs(10);
 /// Limits the members that a report lists as not caught up, because it must fit into one datagram.
 const NOT_CAUGHT_UP_MAX: usize = 8;
 /// Limits the drives of one volume that a report lists, because it must fit into one datagram.
@@ -243,12 +243,17 @@ impl WatchState {
 
     /// Reads from the disk what this node's report needs. The report itself never waits, and uses the latest values.
     pub(super) async fn read_for_report(&self, view: &ClusterView) {
-        let disk = self.backend.server.node().and_then(NodeControl::disk);
-        if let Some(disk) = disk.filter(|_| self.is_size_wanted(view)) {
+        if self.is_size_wanted(view) || super::witness::is_witness(view) {
+            self.measure_store().await;
+        }
+        self.read_master_key_file().await;
+    }
+
+    pub(super) async fn measure_store(&self) {
+        if let Some(disk) = self.backend.server.node().and_then(NodeControl::disk) {
             let measure = move || disk.stored_bytes();
             self.store_size.fresh(ASK_AGAIN_AFTER, READ_WITHIN, measure).await;
         }
-        self.read_master_key_file().await;
     }
 
     pub(super) fn receive_report(&self, from: NodeId, report: MemberReport) {

@@ -1,5 +1,5 @@
-//! Measures how fast a witness's disk fills. That rate includes records and other programs' files, which use up the
-//! room for chunks, too (rule W3).
+//! Measures how fast a witness's store grows (rule W3). Other programs' files reduce its room, but do not count in the
+//! rate, because one download beside it would distort the forecast.
 //!
 //! **Weak**: a timer samples only while a member is down. For a server that is full, the rate is the average since
 //! some earlier report.
@@ -11,6 +11,7 @@ use holdfast_core::types::event::ClusterEvent;
 use holdfast_objects::server::{ClusterView, EventNotice};
 
 use super::WatchState;
+use super::reports::SIZE_VALID_FOR;
 
 /// The rate is the average over one to two such spans, so that it follows the load, but not each single upload.
 const SPAN: Duration = Duration::from_secs(300);
@@ -40,6 +41,10 @@ impl FillMeter {
     }
 }
 
+pub(super) fn is_witness(view: &ClusterView) -> bool {
+    view.members.iter().any(|one| one.id == view.node && one.is_witness)
+}
+
 fn down_count(view: &ClusterView) -> usize {
     view.members.iter().filter(|member| !member.up).count()
 }
@@ -60,9 +65,11 @@ pub(super) const fn changes_who_is_up(notice: &EventNotice) -> bool {
 pub(super) async fn run(state: Arc<WatchState>) {
     loop {
         let view = state.backend.server.view();
-        let is_witness = view.members.iter().any(|one| one.id == view.node && one.is_witness);
-        state.witness_bytes_per_s(&view);
-        if is_witness && down_count(&view) > 0 {
+        if is_witness(&view) {
+            state.measure_store().await;
+            state.witness_bytes_per_s(&view);
+        }
+        if is_witness(&view) && down_count(&view) > 0 {
             // A timeout is the usual end of this wait.
             let _ = tokio::time::timeout(SPAN, state.members_changed.notified()).await;
         } else {
@@ -72,11 +79,11 @@ pub(super) async fn run(state: Arc<WatchState>) {
 }
 
 impl WatchState {
-    /// Samples this member's disk, and returns how fast it fills. `None` unless this member is a witness.
+    /// Samples the size of this member's store, and returns its growth. `None` unless this member is a witness.
     pub(super) fn witness_bytes_per_s(&self, view: &ClusterView) -> Option<u64> {
-        let node = (self.backend.server.node()).filter(|node| node.layout().is_witness(view.node))?;
-        let used_bytes = node.disk()?.disk_bytes()?.used;
-        (self.reports().witness_fill).read(used_bytes, down_count(view), Instant::now())
+        let (at, bytes) = self.store_size.latest()?;
+        let used_bytes = bytes.filter(|_| is_witness(view) && at.elapsed() < SIZE_VALID_FOR)?;
+        (self.reports().witness_fill).read(used_bytes, down_count(view), at)
     }
 }
 

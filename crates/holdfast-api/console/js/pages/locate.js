@@ -85,7 +85,8 @@ function told(found, known) {
 function place_(node, place, found) {
   const one = member(node.id);
   const [level, word] = one ? stateOf(one) : ["away", "unknown"];
-  const role = place < found.homes ? `copy ${place + 1}` : "steps in while another is down";
+  const holds = one?.witness ? " of the record, without the chunks of a large object" : "";
+  const role = place < found.homes ? `copy ${place + 1}${holds}` : "steps in while another is down";
   return h("li", { class: "place" }, h("div", { class: "row" }, state(level, h("a", { href: paths.node(node.name) }, node.name)),
     h("span", { class: "dim small" }, `${role}, ${word}`)));
 }

@@ -115,8 +115,7 @@ fn used<'a>(disks: impl IntoIterator<Item = &'a DiskRow<'a>>) -> String {
 
 /// Reads the field `witness`, which the released [`MemberJson`] cannot have.
 fn is_witness(cluster: &RestAnswer<ClusterJson>, member: &MemberJson) -> bool {
-    let mut members = cluster.json()["members"].as_array().into_iter().flatten();
-    members.any(|json| json["witness"] == true && json["id"] == member.id)
+    super::layout::witness::is_witness(&cluster.json()["members"], &member.id)
 }
 
 /// A member's state for the table. A member that is not connected is down, even if gossip has not noticed.

@@ -10,6 +10,8 @@ use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, escape_control};
 use serde_json::json;
 
+use super::layout::witness::is_witness;
+
 /// Show which nodes store an object, and which stand in for them
 #[derive(Args, Debug)]
 pub struct LocateArgs {
@@ -30,9 +32,15 @@ pub async fn run(args: LocateArgs, json: bool) -> Result<(), Failure> {
         format!("position   {}", escape_control(&location.position)),
         format!("partition  {}", location.partition),
     ];
+    // A key with a policy may locate an object but not read the members, and then gets no note on a witness.
+    let cluster = if json { None } else { rest.cluster().await.ok() };
     for (at, node) in location.preference_list.iter().enumerate() {
         let role = if at < location.homes.into() { "home" } else { "stand-in" };
-        lines.push(format!("{role:9}  {}", escape_control(&node.name)));
+        let note = match &cluster {
+            Some(cluster) if is_witness(&cluster.json()["members"], &node.id) => "  (witness: no home of chunks)",
+            _ => "",
+        };
+        lines.push(format!("{role:9}  {}{note}", escape_control(&node.name)));
     }
     let is_coded = !location.codes.is_empty();
     if is_coded {

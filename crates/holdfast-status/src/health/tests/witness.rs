@@ -283,7 +283,7 @@ fn a_full_witness_fails_large_writes_and_single_copies_are_offered() {
             plan.summary,
             format!("Accept large writes with a single copy until the return of {server}.")
         );
-        assert!(plan.risks[0].contains("the object is lost") && plan.change.unwrap().remove.is_empty());
+        assert!(plan.risks[0].contains("keep their copies") && plan.change.unwrap().remove.is_empty());
         let names = story.second_server().map(|number| format!("node-{number}"));
         assert_eq!(plan.uncovered, Vec::from_iter(names));
 
@@ -427,6 +427,8 @@ fn a_spare_witness_is_added_only_beside_two_members() {
     assert!(added(Story::of(1).with_photos().with_spare(true)).is_none());
     let plan = added(Story::of(1).with_photos().with_spare(false).with_spare(true)).unwrap();
     assert_eq!((plan.step, plan.change.unwrap().add.len()), (Add, 2));
+    (Story::of(1).with_photos().with_spare(false).with_spare(true))
+        .proposes(Some(Add), "`holdfast cluster add node-2 node-3`");
     let story = servers(Some(1)).with_spare(true);
     assert_eq!(story.judge().tips(&story.layout()), [""; 0]);
 }
@@ -447,7 +449,7 @@ fn no_finding_speaks_of_fragments() {
         FindingKind::StraysStay,
         &format!("{text}, without progress for 20 min."),
     );
-    assert_eq!(story.judge().headline, "Some copies are missing. All 3 nodes up.");
+    assert_eq!(story.judge().headline, "Some chunks are not in place. All 3 nodes up.");
     let mut story = story.without_server();
     story.report(1).pieces = Some(PieceReport {
         missing: 2,

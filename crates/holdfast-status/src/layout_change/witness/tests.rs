@@ -98,6 +98,7 @@ fn preview(before: &Layout, down: &str, request: Value) -> ChangeResult<ChangePr
             disk: Some(DiskBytes { used, total }),
             stored_bytes: Some(used),
             is_refilling: false,
+            lacks_master_key: member.host == "keyless",
         }
     };
     let mut request: ChangeWithZones = serde_json::from_value(request).unwrap();
@@ -196,7 +197,15 @@ fn a_new_witness_gets_only_the_records_and_needs_room_for_them() {
     };
     let shown = replace("+*v:1:20").unwrap();
     assert_eq!([shown.bytes, member(&shown, "v").receives_bytes], [RECORD_BYTES; 2]);
-    assert_says(&shown.summary, &["v will be the witness"]);
+    assert_says(
+        &shown.summary,
+        &["v will be the witness", "Usable space stays about 1000.0 GiB"],
+    );
+    assert!(!shown.summary.concat().contains("zone") && !shown.warnings.concat().contains("master key"));
+    assert_says(
+        &replace("+*keyless:1:20").unwrap().warnings,
+        &["The master key is wrong or missing on keyless"],
+    );
     assert!(shown.erasure.is_none());
     assert_eq!(replace("+*v:1:2").unwrap_err().error, "no_room");
     let refusal = replace("+c:1:1000").unwrap_err();
@@ -279,6 +288,12 @@ fn a_bucket_gets_no_more_copies_beside_a_witness() {
     );
     assert_eq!((shown.bytes, shown.buckets[0].added_bytes), (0, Some(0)));
     assert_eq!(warning_beside_witness(photos()), None);
+    let two_copies = warning_beside_witness(BucketSettings { n: 2, ..photos() });
+    assert!(
+        two_copies
+            .unwrap()
+            .contains("only a bucket with 3 copies can lose any machine")
+    );
     assert_eq!(
         warning_beside_witness(BucketSettings { w: 3, ..photos() }).unwrap(),
         "Writes fail unless all 3 machines are up."
@@ -298,7 +313,10 @@ fn single_copies_are_accepted_only_for_a_server_that_is_down() {
     );
     assert_says(
         &shown.warnings,
-        &["will have only 1 copy for as long as 2 disks of host b"],
+        &[
+            "will have only 1 copy for as long as 2 disks of host b",
+            "they are lost",
+        ],
     );
     assert_eq!(preview(&layout, "", request).unwrap_err().error, "member_up");
 }

@@ -22,7 +22,8 @@ pub(super) fn warning_beside_witness(new: &BucketFields) -> Option<String> {
     let fewer = (copies > DEFAULT_COPIES).then(|| format!("its records get only {DEFAULT_COPIES} of {copies} copies"));
     let needs_all = quorums.iter().any(|quorum| *quorum >= DEFAULT_COPIES);
     let stops = needs_all.then(|| "its quorums need all 3 machines".to_owned());
-    let flaws = Vec::from_iter(fewer.into_iter().chain(stops)).join(", and ");
+    let too_few = (copies < DEFAULT_COPIES).then(|| format!("it needs {DEFAULT_COPIES} copies to lose any machine"));
+    let flaws = Vec::from_iter(fewer.into_iter().chain(too_few).chain(stops)).join(", and ");
     (!flaws.is_empty()).then(|| format!("beside a witness {flaws}; leave out copies and the quorums"))
 }
 

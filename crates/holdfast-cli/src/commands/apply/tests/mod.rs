@@ -412,6 +412,7 @@ fn beside_a_witness_a_code_is_refused_and_more_copies_get_a_warning() {
     };
     assert!(warnings("buckets.new.copies = 5").contains("only 3 of 5 copies, and its quorums need all 3 machines"));
     assert!(warnings("buckets.new.write_quorum = 3").contains("witness its quorums need all 3 machines"));
+    assert!(warnings("buckets.new.copies = 2").contains("it needs 3 copies to lose any machine"));
     assert_eq!(warnings("buckets.new.object_lock = true"), "");
 }
 

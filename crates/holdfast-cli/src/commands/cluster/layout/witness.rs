@@ -4,7 +4,7 @@ use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::layout::LayoutStatus;
 use serde_json::Value;
 
-/// Whether the member with this id is a witness. `members` is the JSON array in a layout's status or in a preview.
+/// Whether the member with this id is a witness. `members` is the JSON array of a cluster, a layout or a preview.
 pub fn is_witness(members: &Value, id: &str) -> bool {
     let mut members = members.as_array().into_iter().flatten();
     members.any(|member| member["id"] == id && member["witness"] == true)
