@@ -112,12 +112,12 @@ pub(crate) const fn homes_count(request: &Request) -> u8 {
     }
 }
 
-/// How many of a route's nodes take turns to get a request. A witness would only pass a chunk on, through its small
-/// memory and its own link, so it is asked after both servers (rule W2).
+/// How many of a route's nodes take turns to get a request. A witness is asked after both servers: it would only pass a
+/// chunk on (rule W2), and a write that it coordinates waits for its disk, which may be slow.
 pub(crate) fn homes_in_turn(request: &Request, suggests_witness: impl FnOnce() -> bool) -> u8 {
     let homes = homes_count(request);
-    if matches!(request, Request::WriteChunk(_) | Request::ReadChunk(_)) && suggests_witness() {
-        homes.min(COPIES_BESIDE_WITNESS as u8)
+    if usize::from(homes) > COPIES_BESIDE_WITNESS && suggests_witness() {
+        COPIES_BESIDE_WITNESS as u8
     } else {
         homes
     }

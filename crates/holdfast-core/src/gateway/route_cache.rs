@@ -19,6 +19,9 @@ const ROUTE_LIFE_US: u64 = 60_000_000;
 /// need a lookup of one or two hops.
 const ROUTES_MAX: usize = 256;
 
+/// Fewer routes often share their third node by chance, also in a cluster without a witness.
+const WITNESS_ROUTES_MIN: usize = 4;
+
 /// Recent routes by partition, each with the time at which it expires.
 #[derive(Debug, Default)]
 pub(crate) struct RouteCache {
@@ -42,7 +45,7 @@ impl RouteCache {
     pub(super) fn suggests_witness(&self) -> bool {
         let mut thirds = self.routes.values().map(|(_, nodes)| nodes.get(COPIES_BESIDE_WITNESS));
         let first = thirds.next().flatten();
-        first.is_some() && thirds.all(|third| third == first)
+        self.routes.len() >= WITNESS_ROUTES_MIN && first.is_some() && thirds.all(|third| third == first)
     }
 
     pub(super) fn partition_of(&self, position: Position) -> Partition {
@@ -130,7 +133,13 @@ mod tests {
     fn only_a_third_node_that_all_routes_share_suggests_a_witness() {
         let mut routes = RouteCache::default();
         assert!(!routes.suggests_witness());
-        for (partition, nodes, suggests) in [(0, [1, 2, 3], true), (1, [2, 1, 3], true), (2, [3, 1, 2], false)] {
+        for (partition, nodes, suggests) in [
+            (0, [1, 2, 3], false),
+            (1, [2, 1, 3], false),
+            (2, [1, 2, 3], false),
+            (3, [2, 1, 3], true),
+            (4, [3, 1, 2], false),
+        ] {
             let nodes = nodes.map(NodeId).into();
             routes.learn(
                 at(0),
