@@ -19,6 +19,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use crate::cluster::bodies::backoff::ChunkBackoff;
 use crate::cluster::bodies::spill::SpillArea;
 use crate::cluster::bodies::window::DiskPace;
 use crate::cluster::fair_pool::FairPool;
@@ -53,6 +54,8 @@ pub(in crate::cluster) struct BodyMemory {
     /// The disks' recent latency for reads. With `write_pace`, it decides how much memory a body tries to reserve.
     pub(super) read_pace: DiskPace,
     pub(super) write_pace: DiskPace,
+    /// Limits the chunks in flight while a disk refuses some as overloaded.
+    pub(super) backoff: ChunkBackoff,
 }
 
 impl BodyMemory {
@@ -76,6 +79,7 @@ impl BodyMemory {
             blocks: blocks_bytes.map(|bytes| FairPool::new(bytes, SHARE_FACTOR)),
             read_pace: DiskPace::default(),
             write_pace: DiskPace::default(),
+            backoff: ChunkBackoff::new(),
             far_ahead: FairPool::new((half / 4).min(FAR_AHEAD_BYTES_MAX), SHARE_FACTOR),
         }
     }

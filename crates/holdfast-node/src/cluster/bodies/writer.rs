@@ -32,8 +32,6 @@ use crate::random::unique_id;
 
 /// Chunks of one body in flight, until its window changes. Two keep the client and near disks busy at the same time.
 const CHUNKS_IN_FLIGHT: usize = 2;
-/// How long a chunk may take to be synced on a quorum, in milliseconds.
-const CHUNK_DEADLINE_MS: u32 = 60_000;
 /// An imported or restored object may take this many times as long as one body, which makes eight days (rule D10).
 const COPIED_PART_COMMIT_FACTOR: u64 = 8;
 /// Uploads that take longer than this also check their deadline against the cluster's time. A faster upload is
@@ -444,13 +442,16 @@ impl ChunkedWriter {
             more = incoming.try_reserve(self.tenant, bytes);
         }
         let is_alone = keeps_memory && more.is_none();
-        let client = self.client.clone();
+        let (client, awaited) = (self.client.clone(), Arc::new(()));
+        let waiter = Arc::downgrade(&awaited);
         // The chunk is written in a spawned task, which runs while the client's next bytes are awaited.
         let task = tokio::spawn(async move {
             // The chunk may be sent even if the client goes away, so its memory stays reserved.
             let _memory = (own, more);
-            let answer = client.handle(NO_REQUEST_ID, CHUNK_DEADLINE_MS, Request::WriteChunk(write));
-            match client.inner.bodies.write_pace.measure(answer).await {
+            let attempt = |deadline_ms| client.handle(NO_REQUEST_ID, deadline_ms, Request::WriteChunk(write.clone()));
+            let bodies = &client.inner.bodies;
+            let answer = bodies.backoff.write(|| waiter.strong_count() == 0, attempt);
+            match bodies.write_pace.measure(answer).await {
                 Some(Answer::ChunkWritten) => Ok(()),
                 Some(Answer::WriteFailed(error)) => Err(error),
                 _ => Err(unchanged(WriteFault::Overloaded)),
@@ -459,7 +460,7 @@ impl ChunkedWriter {
         // On a slow link, an abandoned upload is aborted, or the client's retry would queue behind it (rule Z1).
         let abort = (!round_trip.is_zero()).then(|| AbortOnDrop(task.abort_handle()));
         self.uploads.push_back(Box::pin(async move {
-            let _abort = abort;
+            let _held = (abort, awaited);
             task.await.unwrap_or(Err(unchanged(WriteFault::Damaged)))
         }));
         if is_alone {
