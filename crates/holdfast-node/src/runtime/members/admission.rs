@@ -13,7 +13,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, MEMBERS_MAX, Member};
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::wire::PEER_LEVEL_MIN;
+use holdfast_core::wire::{FORMAT_LEVEL, PEER_LEVEL_MIN};
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
@@ -127,15 +127,25 @@ impl RunningNode {
             LayoutRefusal::TooLarge => {
                 ChallengeFailure::Refused("its name is too long; choose a shorter --name".into())
             }
-            LayoutRefusal::NeedsUpgrade(older) => ChallengeFailure::Later(format!(
-                "member {} runs an earlier release; upgrade it",
-                name_of(&self.layout(), older)
-            )),
+            LayoutRefusal::NeedsUpgrade(node) => {
+                let seen = self.members().into_iter().find(|seen| seen.node == node);
+                let level = seen.and_then(|seen| seen.facts).map(|facts| facts.format_level);
+                ChallengeFailure::Later(awaited_level(&name_of(&self.layout(), node), level))
+            }
             LayoutRefusal::NoMajority => ChallengeFailure::later("no majority of the members is up; start them"),
             _ => ChallengeFailure::later("another change of the members came first"),
         })?;
         info!(node = %id, name, "a node has joined as a spare");
         Ok(())
+    }
+}
+
+/// Why a join waits for a member's format level. Gossip knows no `level` yet of a node that has joined a moment ago.
+fn awaited_level(name: &str, level: Option<u16>) -> String {
+    if level.is_some_and(|level| level < FORMAT_LEVEL) {
+        format!("member {name} runs an earlier release; upgrade it")
+    } else {
+        format!("member {name} has not reported its release yet; if it is not starting, start it or remove it")
     }
 }
 
@@ -328,6 +338,14 @@ impl Admitter for AdmittingMember {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A witness that joined together with a server was told to upgrade that server, which had only not gossiped yet.
+    #[test]
+    fn only_a_member_that_has_reported_an_earlier_release_must_be_upgraded() {
+        let asks_for_upgrade = |level| awaited_level("b", level).contains("upgrade");
+        let levels = [None, Some(FORMAT_LEVEL), Some(FORMAT_LEVEL - 1)];
+        assert_eq!(levels.map(asks_for_upgrade), [false, false, true]);
+    }
 
     #[test]
     fn a_token_ends_after_a_day() {
