@@ -72,8 +72,8 @@ pub enum Exemption {
     /// `GarbageRemoved`: an old copy has brought back a piece that was collected. The sweep finds it after its commit
     /// deadline, which lies beyond the run (rule T7).
     RevivedChunkAwaitsSweep,
-    /// `ChunksSurvive`: the chunk was acknowledged on one machine, after an operator had accepted single copies for one
-    /// of its homes (rule W3).
+    /// `ChunksSurvive`: the chunk was acknowledged on one machine, while the coordinator's layout accepted single copies for
+    /// one of its homes, and the uncovered members were away. The copy lies on none of them (rule W3).
     SingleCopyAccepted,
 }
 

@@ -47,7 +47,9 @@ pub fn is_replaceable(layout: &Layout, dead: NodeId, n: u8) -> bool {
         can_count_hosts && spread(&then).iter().zip(now).all(|(then, now)| *then >= now)
     };
     let has_majority_left = layout.serving().count() > 2;
-    let is_allowed = !layout.is_joint() && !layout.lacks_copies_of_removed() && layout.uncovered_members().is_empty();
+    let is_allowed = !layout.is_joint()
+        && !layout.lacks_copies_of_removed()
+        && witness::is_covered_despite_single_copies(layout, dead);
     let is_harmless = if layout.has_witness() {
         witness::keeps_shape_without(layout, dead, spares_for(layout, dead))
     } else {

@@ -9,7 +9,7 @@ use holdfast_core::layout::{Layout, Member, N_DEFAULT};
 use holdfast_core::types::ids::NodeId;
 
 use crate::checkers::budget::MachineSet;
-use crate::checkers::pieces::{check_disks, check_losses, losses_when_written};
+use crate::checkers::pieces::{check_losses, losses_when_written};
 use crate::plan::most_on_one_host;
 use crate::truth::chunks::{ChunkTruth, HeldPiece};
 
@@ -64,30 +64,42 @@ pub fn check_machines<'a>(
         .map(|what| format!("{what}, which is a single machine"))
 }
 
-/// Whether a chunk has one copy, and an operator has accepted in one of these layouts that one of its homes gets none.
+/// Whether an operator has accepted in this layout that one of the chunk's homes gets no copy, and the chunk has one on a
+/// member that is not uncovered. `ids` has the id of each machine.
 #[must_use]
-pub fn is_accepted_single_copy<'a>(
-    chunk: &ChunkTruth,
-    held: &[HeldPiece],
-    mut layouts: impl Iterator<Item = &'a Layout>,
-) -> bool {
-    let has_uncovered_home = |layout: &Layout| {
-        let mut homes = layout.old_homes(chunk.partition, layout.chunk_copies(chunk.settings.copies()));
-        layout.has_witness() && homes.any(|home| layout.uncovered_members().contains(&home))
-    };
-    layouts.any(has_uncovered_home) && check_disks(chunk, held, 0).is_none()
+pub fn is_accepted_single_copy(chunk: &ChunkTruth, held: &[HeldPiece], layout: &Layout, ids: &[NodeId]) -> bool {
+    let is_uncovered = |node: NodeId| layout.uncovered_members().contains(&node);
+    let mut homes = layout.old_homes(chunk.partition, layout.chunk_copies(chunk.settings.copies()));
+    let uncovered = MachineSet::from_iter((0..ids.len()).filter(|machine| is_uncovered(ids[*machine])));
+    layout.has_witness() && homes.any(is_uncovered) && check_losses(chunk, held, &[uncovered]).is_none()
 }
 
-/// Whether the homes stay as spread without a dead member. Either one of these `spares` has its zone and host or unused
-/// ones, or its server has another member.
+/// Whether the homes surely stay on as many members, zones and hosts without a dead member, with one of these `spares` or
+/// with none.
 #[must_use]
-pub fn keeps_shape_without<'a>(layout: &Layout, dead: NodeId, mut spares: impl Iterator<Item = &'a Member>) -> bool {
-    let Some(old) = layout.member(dead) else { return false };
-    let staying = Vec::from_iter(layout.serving().filter(|member| member.id != dead));
-    let takes_its_place = |new: &Member| {
-        let fits = |site: SiteOf| site(new) == site(old) || staying.iter().all(|other| site(other) != site(new));
-        SITES.into_iter().all(fits)
+pub fn keeps_shape_without<'a>(layout: &'a Layout, dead: NodeId, spares: impl Iterator<Item = &'a Member>) -> bool {
+    let keeps_spread = |then: &[&Member], site: SiteOf| {
+        let now = BTreeSet::from_iter(layout.serving().map(site));
+        let storing = BTreeSet::from_iter(then.iter().copied().filter(|member| !member.is_witness).map(site));
+        let is_witness_apart = (then.iter()).any(|member| member.is_witness && !storing.contains(site(member)));
+        storing.len().min(2) + usize::from(is_witness_apart) >= now.len().min(N_DEFAULT.into())
     };
-    let is_beside = |other: &&Member| !other.is_witness && (&other.zone, &other.host) == (&old.zone, &old.host);
-    spares.any(takes_its_place) || !old.is_witness && staying.len() > 2 && staying.iter().any(is_beside)
+    spares.map(Some).chain([None]).any(|spare| {
+        let then = Vec::from_iter(layout.serving().filter(|member| member.id != dead).chain(spare));
+        keeps_spread(&then, |member| &member.name) && SITES.into_iter().all(|site| keeps_spread(&then, site))
+    })
+}
+
+/// Whether the budget still covers the loss of a dead member, although the uncovered members count as lost, too. That is
+/// so if it is the only one of them, or if they are disks of its host and every write lies on another host as well.
+#[must_use]
+pub fn is_covered_despite_single_copies(layout: &Layout, dead: NodeId) -> bool {
+    let uncovered = Vec::from_iter(layout.uncovered_members().iter().copied());
+    let is_spread = |partition| most_on_one_host(layout, layout.new_homes(partition, N_DEFAULT)) == 1;
+    let is_host_covered = layout.settings().members_are_disks
+        && !layout.is_moving_chunks()
+        && layout.codes_in_use().next().is_none()
+        && layout.partitions().all(is_spread);
+    uncovered.iter().all(|node| *node == dead)
+        || uncovered.contains(&dead) && most_on_one_host(layout, &uncovered) == uncovered.len() && is_host_covered
 }

@@ -13,6 +13,7 @@ use holdfast_core::node::{HandoverStage, Input};
 use holdfast_core::types::ids::{ChunkId, NodeId, Partition};
 use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::message::{ComparisonSubject, Message};
+use holdfast_core::wire::piece_message::PieceRequest;
 
 use super::disk::names_chunk;
 use super::{Event, World};
@@ -35,16 +36,26 @@ pub(super) struct Handover {
     offers: BTreeMap<(Partition, ChunkId), BTreeSet<NodeId>>,
 }
 
+/// Whether a message asks a home if it holds a chunk. An only home is asked to confirm it as a piece (rule E6).
+fn offers_chunk(message: &Message, id: ChunkId) -> bool {
+    match message {
+        Message::Layout { ask, .. } => matches!(&**ask, LayoutRequest::Lacks(ComparisonSubject::Chunks, offered)
+            if offered.rows.iter().any(|(key, _)| names_chunk(key, id))),
+        Message::Piece { ask, .. } => {
+            matches!(&**ask, PieceRequest::Confirm(pieces) if pieces.iter().any(|wanted| wanted.id.chunk == id))
+        }
+        _ => false,
+    }
+}
+
 impl World {
     /// Notes the chunks that a member offers in a message.
     pub(super) fn note_offers(&mut self, from: usize, to: usize, message: &Message) {
-        if let Message::Layout { ask, .. } = message
-            && let LayoutRequest::Lacks(ComparisonSubject::Chunks, offered) = &**ask
-            && let Some(Some(handover)) = self.rules.handovers.get_mut(from)
+        if let Some(Some(handover)) = self.rules.handovers.get_mut(from)
+            && matches!(message, Message::Layout { .. } | Message::Piece { .. })
         {
             for ((_, id), homes) in &mut handover.offers {
-                let is_offered = offered.rows.iter().any(|(key, _)| names_chunk(key, *id));
-                homes.extend(is_offered.then_some(self.ids[to]));
+                homes.extend(offers_chunk(message, *id).then_some(self.ids[to]));
             }
         }
     }

@@ -178,9 +178,11 @@ impl World {
             4 => {
                 let zone_count = if self.plan.requires_zones() { 1 } else { 4 };
                 let (zone, capacity_bytes) = (format!("zone-{}", rng.below(zone_count)), rng.between(1, 8) << 38);
-                // Beside a witness a member keeps its kind and its zone, or the disks of a server would lie in several.
+                // Beside a witness a member keeps its kind. A disk also keeps its zone: zones go before hosts (rule L1), so
+                // a server in two zones could get both copies of a chunk.
                 let mut member = match layout.member(old).filter(|_| self.plan.witness.is_some()) {
-                    Some(member) => member.clone(),
+                    Some(member) if !self.plan.hosts.is_empty() => member.clone(),
+                    Some(member) => Member { zone, ..member.clone() },
                     None => Member {
                         zone,
                         ..self.plan.member(old.0)

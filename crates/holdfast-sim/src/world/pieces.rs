@@ -109,7 +109,7 @@ impl World {
     /// Checks the answer to a request for a chunk. Returns whether the request may fail because the chunk is garbage.
     pub(super) fn check_chunk_answer(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) -> bool {
         match (asked.chunk, answer) {
-            (Some(ChunkRequest::Write { id, .. }), Answer::ChunkWritten) => self.chunk_acknowledged(monitor, id),
+            (Some(ChunkRequest::Write { id, .. }), Answer::ChunkWritten) => self.chunk_acknowledged(monitor, asked, id),
             (Some(ChunkRequest::Write { id, deadline_ms }), Answer::WriteFailed(error)) => {
                 let chunk = &monitor.chunks.by_id[&id];
                 if deadline_ms >= PATIENT_DEADLINE_MS
@@ -176,7 +176,18 @@ impl World {
         disks.count() >= w || hosts.len() >= w || is_capped && takers.len() >= w
     }
 
-    fn chunk_acknowledged(&self, monitor: &mut Monitor, id: ChunkId) {
+    /// Whether a write may have gone by this layout and found all its uncovered members down (rule W3). The coordinator
+    /// of a gateway's write is not known here.
+    fn may_have_missed_uncovered(&self, asked: &InFlight, layout: &Layout) -> bool {
+        if self.is_gateway(asked.member) {
+            return true;
+        }
+        let mut uncovered = layout.uncovered_members().iter().filter_map(|id| self.number_of(*id));
+        (self.members[asked.member].layout.as_ref()).is_some_and(|own| own.stamp() == layout.stamp())
+            && !uncovered.any(|other| self.has_long_reached(asked.member, other, asked.arrival_us))
+    }
+
+    fn chunk_acknowledged(&self, monitor: &mut Monitor, asked: &InFlight, id: ChunkId) {
         let chunk = monitor.chunks.by_id.get_mut(&id).expect("it was requested");
         if chunk.losses_owed.is_some() || chunk.is_collected {
             return;
@@ -202,7 +213,11 @@ impl World {
             layouts().map(found_in).min().flatten()
         });
         let found = found.or_else(|| witness::check_machines(chunk, &held, layouts(), &self.plan.hosts));
-        let is_single = found.is_some() && witness::is_accepted_single_copy(chunk, &held, layouts());
+        let accepts = |layout: &Layout| {
+            witness::is_accepted_single_copy(chunk, &held, layout, &self.ids)
+                && self.may_have_missed_uncovered(asked, layout)
+        };
+        let is_single = found.is_some() && layouts().any(accepts);
         chunk.losses_owed = Some(if is_single { 0 } else { losses });
         monitor.chunks.acked.push(id);
         self.note_chunk_beside_witness(monitor, &held);
