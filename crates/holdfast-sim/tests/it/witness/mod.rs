@@ -1,6 +1,8 @@
 //! Two servers and a witness (rules W1 to W5). Most stories write some large objects, each of one chunk, and end by
 //! looking at which machines hold them.
 
+mod last_copies;
+
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -107,15 +109,18 @@ fn name_of(object: u128) -> String {
     format!("large-{object}")
 }
 
-fn write_chunk(cluster: &mut SmallCluster, at: usize, object: u128) -> Answer {
-    let write = WriteChunk {
+fn chunk_write(object: u128) -> Request {
+    Request::WriteChunk(WriteChunk {
         settings: settings(2),
         owner: key(&name_of(object)),
         id: chunk_of(object),
         commit_deadline_ms: u64::MAX,
         body: body_of(object),
-    };
-    cluster.ask(at, Request::WriteChunk(write))
+    })
+}
+
+fn write_chunk(cluster: &mut SmallCluster, at: usize, object: u128) -> Answer {
+    cluster.ask(at, chunk_write(object))
 }
 
 /// Writes large objects, through these nodes in turn.
