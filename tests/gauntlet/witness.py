@@ -1,7 +1,7 @@
 """`--witness`: a server with three disks, a server with one, and a witness (rules W1 to W5).
 
 A round takes one machine. It cuts both its links, then the link between the other two, and then destroys and replaces the machine.
-So three rounds cut every link alone and in each pair.
+So three rounds cut every link alone and in each pair. Before that, each round kills one server and pauses the other, in turn.
 
 **Invariant**: a round waits for a green status only at its end. The machine is destroyed as soon as the last cut ends, because the
 cluster promises to survive the loss of one host at any moment.
@@ -14,7 +14,7 @@ from itertools import count
 
 from fixtures.pieces import pieces_in
 
-from gauntlet.clients import SIZES, Client
+from gauntlet.clients import PART_BYTES_MIN, SIZES, Client
 from gauntlet.nemesis import OUTAGE_S, Nemesis, both_ways
 from gauntlet.oracle import Violation
 from gauntlet.s3 import Store, Unknown
@@ -22,7 +22,8 @@ from gauntlet.sites import patiently, wait_for
 
 # The first server has a majority of the members, which must not make it a majority of the voters (rule W4).
 FOUNDERS_DISKS = (3, 1, 1)
-FAULTS = ("cut_node", "cut_pair", "destroy_node")
+SERVER_OUTAGES = ("kill_node", "pause_node")
+FAULTS = (*SERVER_OUTAGES, "cut_node", "cut_pair", "destroy_node")
 # The requests that meet the beginning of a fault may fail, but no later ones.
 SERVES_WITHIN_S = 45
 
@@ -30,8 +31,10 @@ SERVES_WITHIN_S = 45
 class ChunkWriter(Client):
     """Its bodies are too large for a row, so they need the witness whenever a server is out of reach."""
 
+    body_bytes = max(SIZES)
+
     def body(self):
-        return self.random.randbytes(max(SIZES))
+        return self.random.randbytes(self.body_bytes)
 
 
 class WitnessNemesis(Nemesis):
@@ -42,6 +45,7 @@ class WitnessNemesis(Nemesis):
 
     def play_round(self):
         victim, *others = self.turns
+        self.interrupt_servers()
         with self.outage("cut_node", victim):
             self.require_service(others)
             with suppress(Unknown):
@@ -55,14 +59,33 @@ class WitnessNemesis(Nemesis):
         self.turns = [*others, self.replace(victim)]
         self.cluster.settle()
 
+    def interrupt_servers(self):
+        """The second server goes as soon as the first is back, which must then get the large object that it has missed from the witness."""
+        servers = self.random.sample([server for server in self.turns if not server.is_witness], len(SERVER_OUTAGES))
+        writers = []
+        for kind, server in zip(SERVER_OUTAGES, servers, strict=True):
+            others = [other for other in self.turns if other is not server]
+            with self.outage(kind, server):
+                for writer in writers:
+                    writer.store = self.store_of([servers[0]])
+                    patiently("a get of what a server has missed", writer.get, SERVES_WITHIN_S)
+                writers.append(self.writer(others))
+                # Such a body has two chunks.
+                writers[-1].body_bytes = PART_BYTES_MIN
+                patiently(f"a large put without {server.host}", writers[-1].put, SERVES_WITHIN_S)
+                self.require_service(others)
+            patiently(f"a put through the returned {server.host}", self.writer([server]).put, SERVES_WITHIN_S)
+
     def finish_turns(self):
         """Also a short run destroys each founder."""
         while not self.tally.violations and self.tally.faults["destroy_node"] < len(self.turns):
             self.play_round()
 
+    def store_of(self, servers):
+        return Store(self.tally, lambda: [server for server in self.cluster.shuffled() if server in servers])
+
     def writer(self, servers):
-        store = Store(self.tally, lambda: [server for server in self.cluster.shuffled() if server in servers])
-        return ChunkWriter(f"turn{next(self.numbers)}", self.random.random(), store, self.oracle, ["plain"])
+        return ChunkWriter(f"turn{next(self.numbers)}", self.random.random(), self.store_of(servers), self.oracle, ["plain"])
 
     def require_service(self, servers):
         """Each of these machines takes a write and returns it, and a race through them has a winner."""
