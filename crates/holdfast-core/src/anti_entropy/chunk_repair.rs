@@ -38,6 +38,9 @@ const RETRY_MS: u64 = 300_000;
 /// The shorter retry delay after a transient failure: an unreachable node or an I/O error. In milliseconds.
 const RETRY_AWAY_MS: u64 = 30_000;
 
+/// The time between two looks for damaged pieces whose retry delay has passed, in milliseconds.
+const LOOK_EVERY_MS: u64 = 10_000;
+
 /// A repair repeats its request after this long, in milliseconds. Even a request to this node itself is dropped if the
 /// layout changes or its rows cannot be loaded.
 const ASK_AGAIN_MS: u64 = 5_000;
@@ -51,6 +54,7 @@ pub(crate) struct ChunkRepairs {
     in_flight: BTreeSet<ChunkId>,
     /// The earliest time at which each chunk's repair may be retried, in monotonic microseconds.
     not_before_us: BTreeMap<ChunkId, u64>,
+    next_look_us: u64,
 }
 
 impl ChunkRepairs {
@@ -147,9 +151,18 @@ impl ChunkRepairOp {
         }
     }
 
+    /// Retries without waiting for a comparison, because damage keeps dead members from being replaced (rule R5). This
+    /// needs no timer, because gossip wakes the node.
+    pub(super) fn retry_if_due(step: &mut AntiEntropyStep<'_>) {
+        if step.anti_entropy.chunk_repairs.next_look_us <= step.now().mono_us {
+            step.anti_entropy.chunk_repairs.next_look_us = step.now().after_ms(LOOK_EVERY_MS);
+            Self::retry_damaged(step);
+        }
+    }
+
     /// Retries skipped and failed repairs of damaged pieces. Healthy reads touch no parity, so nothing else would find
     /// those pieces before the next scrub. A message to this node itself loads their index entries. Each successful
-    /// repair calls this again, so a long list does not wait for one comparison after another.
+    /// repair calls this again, so a long list is worked off without pauses.
     pub(crate) fn retry_damaged(step: &mut AntiEntropyStep<'_>) {
         let (repairs, chunks) = (&step.anti_entropy.chunk_repairs, step.chunks());
         let due = chunks.pieces().damaged_pieces();

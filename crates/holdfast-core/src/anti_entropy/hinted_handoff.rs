@@ -28,7 +28,7 @@ use crate::types::planted::Planted;
 use crate::types::storage::{ReadError, Space};
 use crate::wire::format::record::record_digest;
 use crate::wire::load::{KeyRows, Load};
-use crate::wire::message::{Message, OpId, ReplicaWrite, WritePurpose, repair_write};
+use crate::wire::message::{Message, OpId, Refusal, ReplicaWrite, WritePurpose, repair_write};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 use crate::wire::request::WantedBodies;
 
@@ -54,8 +54,8 @@ const CONFIRM_WAIT_MS: u64 = 5_000;
 /// The state of the hinted handoff to one home that is kept between two scans of that home's hints.
 #[derive(Default)]
 pub(super) struct Handoff {
-    /// Whether the handoff's current scan has sent a hint. A hint that the home has confirmed does not count if it only
-    /// waits to be readdressed after a layout change (rule H2).
+    /// Whether the handoff's current scan has sent a hint. A hint does not count if it only waits to be readdressed
+    /// after a layout change (rule H2).
     has_sent: bool,
     /// The number of hints that handoff cannot remove: they are unreadable, or wait to be readdressed to new homes. A
     /// scan that ends without `has_sent` sets the number, and setting `has_sent` resets it to zero.
@@ -357,7 +357,8 @@ struct DeliverOp {
     /// The digest of the hinted record as it was sent, which shows whether the hint has changed since.
     sent: Digest,
     write: Option<ReplicaWrite>,
-    is_confirmed: bool,
+    /// The member has the record, or is no longer its home. To send it again would change nothing.
+    is_settled: bool,
     /// When the hinted record was read, in Unix milliseconds, so that the message can expire (rule G2).
     content_ms: u64,
     timeout_us: u64,
@@ -374,7 +375,7 @@ impl DeliverOp {
             place,
             sent: Digest::default(),
             write: None,
-            is_confirmed: false,
+            is_settled: false,
             content_ms: 0,
             timeout_us: 0,
         };
@@ -406,7 +407,7 @@ impl DeliverOp {
     }
 
     fn finish(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        let is_kept = self.is_confirmed && step.layouts().handover() == HandoverStage::Hints;
+        let is_kept = self.is_settled && step.layouts().handover() == HandoverStage::Hints;
         if self.write.is_some() && !is_kept {
             step.note_hint_sent(self.home);
         }
@@ -442,15 +443,15 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
     }
 
     fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
-        if let Message::WriteReply {
-            result: Ok(receipt), ..
-        } = message
+        if let Message::WriteReply { result, .. } = message
             && from == self.home
         {
-            self.is_confirmed = true;
-            let _ = step
-                .hints_mut()
-                .strike_off(&self.place, self.home, self.sent, &receipt.context);
+            self.is_settled = matches!(result, Ok(_) | Err(Refusal::NotHome));
+            if let Ok(receipt) = result {
+                let _ = step
+                    .hints_mut()
+                    .strike_off(&self.place, self.home, self.sent, &receipt.context);
+            }
         }
         self.finish(step)
     }

@@ -8,6 +8,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
+use crate::anti_entropy::chunk_repair::ChunkRepairOp;
 use crate::anti_entropy::compare::CompareOp;
 use crate::anti_entropy::damaged_registry::REPAIR_EVERY_MS;
 use crate::bodies::compare::is_refilling;
@@ -85,6 +86,7 @@ impl AntiEntropyStep<'_> {
             .into_iter()
             .for_each(|node| CompareOp::spawn(self, node));
         self.disk_mut().plan_filling();
+        ChunkRepairOp::retry_if_due(self);
         if self.anti_entropy.deliveries.sample_if_due(self.below.replica()) {
             self.repeat_unreported_comparisons();
             self.compare_with_refilling_members();

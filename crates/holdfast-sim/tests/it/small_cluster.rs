@@ -874,6 +874,11 @@ impl SmallCluster {
         (self.now.mono_us, self.now.wall_ms) = (mono_us, wall_ms);
     }
 
+    /// Lets time pass while no node runs, as when their machine hangs.
+    pub(crate) const fn hang_ms(&mut self, time_ms: u64) {
+        (self.now.mono_us, self.now.wall_ms) = (self.now.after_ms(time_ms), self.now.wall_ms + time_ms);
+    }
+
     /// Lets time pass, and returns what the nodes did meanwhile.
     pub(crate) fn work_in_ms(&mut self, time_ms: u64) -> Work {
         self.work = Work::default();

@@ -144,6 +144,8 @@ pub(super) struct HandoverOp {
     stalled_walks: u32,
     /// The number of consecutive handover scans that have sent nothing.
     idle_walks: u32,
+    /// How long the previous scan took, in microseconds.
+    walk_before_us: u64,
     offers: Vec<Offer>,
     tasks: VecDeque<PageTask>,
     chunk: Option<PushChunk>,
@@ -223,12 +225,15 @@ impl HandoverOp {
         } else {
             0
         };
-        // If a handover scan sent nothing, sleep for as long as it took, or a multiple of that when stalled.
+        // If a scan sent nothing, sleep for as long as a scan takes, or a multiple of that when stalled. The shorter of two
+        // scans counts, or a disk that hung for an hour would stop the handover for four more.
+        let took_us = now_us - walk.begun_us;
+        let usual_us = core::mem::replace(&mut self.walk_before_us, took_us).min(took_us);
         let (waiting_us, idle_walks) = if walk.has_sent || left_before.is_none() {
             (0, 0)
         } else {
             (
-                u64::from(self.stalled_walks.clamp(1, STALLED_WALKS_MAX)) * (now_us - walk.begun_us),
+                u64::from(self.stalled_walks.clamp(1, STALLED_WALKS_MAX)) * usual_us,
                 self.idle_walks + 1,
             )
         };

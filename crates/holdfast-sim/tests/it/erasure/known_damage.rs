@@ -5,6 +5,7 @@ use holdfast_core::layout::LayoutEdit::{Drain, Remove};
 use holdfast_core::layout::duty::{DiskDuty, DutyObstacle};
 use holdfast_core::layout::{LayoutChange, LayoutRefusal};
 use holdfast_core::node::{AutopilotObstacle, Input};
+use holdfast_core::registry::{RegistryEntry, system_settings};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::damage::{REFILLING_KEY, SCRUB_DUE_KEY};
 use holdfast_core::types::erasure::{Piece, PieceId};
@@ -18,6 +19,7 @@ use holdfast_core::wire::effect::Notice;
 use holdfast_core::wire::layout_message::LayoutReply;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
+use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{Put, PutValue, ReadChunk, Request};
 
 use super::budget::rack;
@@ -28,7 +30,8 @@ use super::one_chunk::{
 use super::reads::forge;
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::{
-    damage, must_put, place, put_without, register_bucket, settled_roles, sloppy_value, stored, stored_at, value,
+    bucket, damage, must_put, place, put_without, register_bucket, settled_roles, sloppy_value, stored, stored_at,
+    value,
 };
 use crate::planted::holds_only_without;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, must_hold, node_at, settings};
@@ -189,6 +192,26 @@ fn a_home_does_not_confirm_a_copy_that_it_knows_to_be_damaged() {
     });
 }
 
+/// The handover paused for a multiple of its last scan's duration, which included the hang.
+#[test]
+fn a_handover_goes_on_soon_after_a_hang() {
+    let (mut cluster, [a, _, c, d]) = copied::<4>(None);
+    write(&mut cluster, a);
+    commit(&mut cluster, a);
+    cluster.delay(move |_, to, message| to == c && is_confirmation(message));
+    edit(&mut cluster, a, Drain(node_at(c)));
+    wait_for(&mut cluster, |cluster| !pieces(cluster, d).is_empty());
+    cluster.pass_ms(20_000);
+    cluster.delayed.clear();
+    wait_for(&mut cluster, |cluster| !cluster.delayed.is_empty());
+    cluster.hang_ms(20 * MINUTE_MS);
+    cluster.pass_ms(30_000);
+    assert!(!pieces(&cluster, c).is_empty());
+    cluster.delayed.clear();
+    cluster.end_delays();
+    assert!(happens(&mut cluster, 3 * MINUTE_MS, |cluster| pieces(cluster, c).is_empty()));
+}
+
 #[test]
 fn a_change_ends_although_every_copy_of_a_chunk_is_damaged() {
     let (mut cluster, [a, b, c, d]) = copied::<4>(None);
@@ -250,6 +273,7 @@ fn a_piece_with_a_transient_io_error_is_read_again_when_its_rebuild_fails() {
 }
 
 /// After a loose cable, only four pieces were read again at each comparison. So the disk counted as damaged for hours.
+/// Later, the first retry still waited for a comparison or a returning member, and with it the replacement of a dead one.
 #[test]
 fn one_retry_clears_all_pieces_whose_io_errors_were_transient() {
     let (mut cluster, [a, b, c]) = copied::<3>(None);
@@ -261,10 +285,8 @@ fn one_retry_clears_all_pieces_whose_io_errors_were_transient() {
         cluster.ask(a, Request::ReadChunk(ReadChunk { id, ..blind_read() }));
     }
     cluster.failing_chunks.clear();
-    cluster.pass_ms(MINUTE_MS);
     assert!(is_damaged(&cluster, a));
-    restart_without(&mut cluster, b, &[c]);
-    assert!(happens(&mut cluster, 10_000, |cluster| !is_damaged(cluster, a)));
+    assert!(happens(&mut cluster, MINUTE_MS, |cluster| !is_damaged(cluster, a)));
 }
 
 #[test]
@@ -433,6 +455,16 @@ fn a_table_goes_aside_although_its_damage_hides_a_hint() {
 /// Without the bucket's settings it could not compute those, so it kept the hint and never replaced its damaged table.
 #[test]
 fn a_table_goes_aside_although_a_confirmed_hint_cannot_be_redirected() {
+    set_table_aside_beside_hint(true);
+}
+
+/// The same happened if the hint's member refused it, because that member was no home any more.
+#[test]
+fn a_table_goes_aside_although_a_refused_hint_cannot_be_redirected() {
+    set_table_aside_beside_hint(false);
+}
+
+fn set_table_aside_beside_hint(is_still_home: bool) {
     let (mut cluster, _) = copied::<4>(None);
     // The founding layout has no handover.
     cluster.change(0, wait_minutes(60)).expect("chosen");
@@ -457,15 +489,30 @@ fn a_table_goes_aside_although_a_confirmed_hint_cannot_be_redirected() {
     batch.remove(Space::Meta, b"handed-over".to_vec());
     cluster.nodes[d].1.write(batch);
     restart_without(&mut cluster, d, &[c]);
+    if !is_still_home {
+        // All members but the stand-in learn that the bucket has only two homes.
+        let brings_row = |message: &Message| matches!(message, Message::Write(_) | Message::ReadReply { .. });
+        cluster.delay(move |_, to, message| to == d && brings_row(message));
+        [a, b].into_iter().for_each(|at| cluster.join(at, c));
+        let entry = RegistryEntry::Bucket(bucket("two", BucketSettings { n: 2, ..settings }));
+        must_put(
+            &mut cluster,
+            2,
+            a,
+            RegistryRow::default().replace(system_settings(4), &entry),
+        );
+        cluster.pass_ms(2_000);
+    }
     cluster.restart(c);
     cluster.pass_ms(20_000);
-    assert!(stored_at(&cluster, c, &place).is_some());
+    assert_eq!(stored_at(&cluster, c, &place).is_some(), is_still_home);
     let hint = cluster.nodes[d].1.get(Space::Hints, &place.row_key());
     assert!(matches!(hint, Ok(Some(_))));
     cluster.nodes[d].1.has_damaged_table = true;
     assert!(asks_to_set_rows_aside(&mut cluster));
     assert_eq!(cluster.put_aside, [d].into());
-    assert_eq!(stored_at(&cluster, c, &place), stored_at(&cluster, b, &place));
+    let holder = if is_still_home { c } else { a };
+    assert_eq!(stored_at(&cluster, holder, &place), stored_at(&cluster, b, &place));
 }
 
 /// The spare's refill waited for the dead member. With a hint it counted as a second loss, so no disk replaced that member.
