@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 pytest_plugins = [f"fixtures.{name}" for name in ("programs", "cluster", "stores", "site", "machine", "scripts", "summary")]
-pytest.register_assert_rewrite("fixtures.comparison", "fixtures.manual", "fixtures.operations", "fixtures.rack", "fixtures.traffic")
+pytest.register_assert_rewrite(*(f"fixtures.{name}" for name in ("comparison", "manual", "operations", "rack", "traffic", "witness")))
 
 # `cargo xtask apps` and `cargo xtask containers` run these, after they have installed or built what the scripts need.
 collect_ignore = ["apps", *(f"containers/test_{name}.py" for name in ("backup_timer", "compose", "disks", "first_object"))]
@@ -23,6 +23,7 @@ def pytest_addoption(parser):
     group.addoption("--binary", metavar="FILE", help="the program to test, instead of the last build in target/debug or target/checked")
     group.addoption("--old-binary", metavar="FILE", help="a build of the last release, instead of the one in target/releases")
     group.addoption("--binary-0-3", metavar="FILE", help="the same for release 0.3.0")
+    group.addoption("--native-binary", metavar="FILE", help="the program for the servers beside a witness whose --binary is emulated")
     group.addoption("--only", metavar="NAME", action="append", help="run the script of this name, or the tests of test_NAME.py")
     group.addoption("--long", action="store_true", help="use as many keys and as much time as a test can")
     group.addoption("--pictures", metavar="DIR", help="keep pictures of what the browser saw")

@@ -1,80 +1,34 @@
-"""A witness runs out of room, is flooded, and joins and leaves its role under load (docs/operate/witness.md)."""
+"""A witness runs out of room, has a slow disk, is flooded, and joins and leaves its role under load (docs/operate/witness.md)."""
 
 import os
-import re
+import subprocess
+import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import count
-from pathlib import Path
 
-import memory_limit
 import pytest
+import slow_disk
+from fixtures.cluster import until
 from fixtures.contents import MIB
+from fixtures.machine import ADMIN_TOKEN
 from fixtures.pieces import allocated_bytes, misplaced, pieces_in
 from fixtures.plain_s3 import ask
 from fixtures.small_disk import small_disk
 from fixtures.traffic import BUCKET, body_of, new_traffic
+from fixtures.witness import INLINE_BYTES_MAX, SHARED, disks, founded, lacking, send, size_of, small_memory, wait_for_green
+from slow_disk.arm import Costs
 
 pytestmark = pytest.mark.soak
 
-SHARED, INLINE_BYTES_MAX = "--allow-shared-disk", 32 << 10
-WITNESS_DISK_MIB, WITNESS_MEMORY_MIB = 200, 256
+WITNESS_DISK_MIB = 200
 # The bodies of the first wave fit into the 64 MiB that may wait for a witness's disk.
 FLOOD_CLIENTS, FLOOD_BODY_BYTES = (4, 32, 96), 12 * MIB
-
-
-def disks(work, machine, disk_count):
-    (work / machine.host).mkdir(exist_ok=True)
-    return [work / machine.host / f"d{number}" for number in range(disk_count)]
-
-
-@contextmanager
-def founded(machines, work, disk_count):
-    """The last machine is the witness. Yields a function that starts a server again."""
-    (work / "secret").touch(0o600)
-    (work / "secret").write_text(os.urandom(32).hex())
-    member_count = 2 * disk_count + 1
-    flags = [SHARED, f"--cluster-of={member_count}", "--cluster-secret-file", work / "secret"]
-    flags += ["--join", ",".join(machine.node_address for machine in machines)]
-
-    def launch(server):
-        server.launch(disks(work, server, disk_count), *flags)
-
-    *servers, witness = machines
-    try:
-        for server in servers:
-            launch(server)
-        witness.launch(disks(work, witness, 1), "--witness", *flags)
-        for machine in machines:
-            machine.wait_for_members(member_count)
-        witness.s3().create_bucket(Bucket=BUCKET)
-        wait_for_green(*machines)
-        yield launch
-    finally:
-        # The witness must end before its disk or its control group goes.
-        witness.power_off()
-
-
-def wait_for_green(*machines, promise="Can lose 1 host."):
-    for machine in machines:
-        machine.wait_for(machine.status, lambda status: status["level"] == "good" and status["tolerance"].startswith(promise))
-
-
-def send(machine, method, key, body=b""):
-    return ask(machine.cluster.s3_endpoints[0], method, f"/{BUCKET}/{key}", body)
-
-
-def size_of(key):
-    return int(key.rpartition("-")[2])
-
-
-def lacking(work, machine, keys):
-    """The keys of which the machine's disks do not hold exactly one whole copy."""
-    held = Counter()
-    for piece in pieces_in(work / machine.host):
-        held[piece.key] += piece.body_bytes * (piece.code == (0, 0))
-    return [key for key in keys if size_of(key) > INLINE_BYTES_MAX and held[key] != size_of(key)]
+# The slowest speed that a card of class 10 may have.
+SD_CARD = Costs(seek_s=0.001, sync_s=0.05, bytes_per_s=10e6)
+# No write takes this long unless it waits for such a sync.
+LONG_SYNC_S = 8
 
 
 def test_a_server_stays_away_until_the_witness_is_full(new_machine, work):
@@ -118,35 +72,88 @@ def test_a_server_stays_away_until_the_witness_is_full(new_machine, work):
 
 @pytest.mark.heavy
 def test_a_witness_stands_in_for_a_flooded_server_within_its_memory(new_machine, work):
-    if reason := memory_limit.why_unavailable():
-        pytest.skip(reason)
     a, b, w = machines = list(map(new_machine, "abw"))
     body, stored = os.urandom(FLOOD_BODY_BYTES), []
+    with small_memory(w) as assert_witness_lives, founded(machines, work, 1) as launch:
+        b.power_off()
+        a.wait_for_members(2)
+        for clients in FLOOD_CLIENTS:
+            keys = [f"{clients}/{number}-{len(body)}" for number in range(clients)]
+            with ThreadPoolExecutor(clients) as pool:
+                answers = list(pool.map(lambda key: send(a, "PUT", key, body), keys))
+            assert_witness_lives(f"{clients} uploads at once got {dict(Counter(map(str, answers)))}")
+            statuses = {answer.status for answer in answers}
+            assert statuses == {200} or (statuses == {200, 503} and clients > FLOOD_CLIENTS[0])
+            stored += [key for key, answer in zip(keys, answers, strict=True) if answer.status == 200]
+        assert lacking(work, w, stored) == []
 
-    def assert_witness_lives(when):
-        assert limit.kills() == 0 and w.launcher.pid in limit.pids(), when
-        [peak] = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{w.launcher.pid}/status").read_text())
-        print(f"{when}: the witness has needed {int(peak) >> 10} MiB")
+        launch(b)
+        a.wait_for(lambda: lacking(work, b, stored), lambda keys: w.launcher.poll() is not None or not keys)
+        assert_witness_lives("the server has its copies")
+        wait_for_green(a)
 
-    with memory_limit.memory_limit("witness", WITNESS_MEMORY_MIB) as limit:
-        w.wrapper = limit.wrapper
-        with founded(machines, work, 1) as launch:
-            b.power_off()
-            a.wait_for_members(2)
-            for clients in FLOOD_CLIENTS:
-                keys = [f"{clients}/{number}-{len(body)}" for number in range(clients)]
-                with ThreadPoolExecutor(clients) as pool:
-                    answers = list(pool.map(lambda key: send(a, "PUT", key, body), keys))
-                assert_witness_lives(f"{clients} uploads at once got {dict(Counter(map(str, answers)))}")
-                statuses = {answer.status for answer in answers}
-                assert statuses == {200} or (statuses == {200, 503} and clients > FLOOD_CLIENTS[0])
-                stored += [key for key, answer in zip(keys, answers, strict=True) if answer.status == 200]
-            assert lacking(work, w, stored) == []
 
-            launch(b)
-            a.wait_for(lambda: lacking(work, b, stored), lambda keys: limit.kills() or not keys)
-            assert_witness_lives("the server has its copies")
-            wait_for_green(a)
+@pytest.fixture
+def card(work):
+    """The disk of the machine `w`. It takes no time until it is given costs."""
+    if reason := slow_disk.why_unavailable():
+        pytest.skip(reason)
+    with slow_disk.mounted_hard_disk(work / "card", work / "w") as disk:
+        yield disk
+
+
+@contextmanager
+def running_as_gateway(machine, server, work):
+    command = [server.binary, "gateway", f"--via={server.node_address}", "--token-file", work / server.host / "d0/gateway-token"]
+    command += [f"--{name}-bind={machine.address}:{machine.port + offset}" for offset, name in enumerate(("s3", "rest"))]
+    environment = {"HOLDFAST_ADMIN_TOKEN": ADMIN_TOKEN}
+    with machine.log.open("wb") as log, subprocess.Popen(command, env=environment, stdout=log, stderr=log) as gateway:
+        try:
+            until(lambda: send(machine, "GET", "").status == 200)
+            yield
+        finally:
+            gateway.kill()
+
+
+def test_no_write_waits_for_the_disk_of_the_witness_while_both_servers_are_up(card, new_machine, work):
+    """A gateway once had the witness coordinate every third write, which then waited for its sync, or for a timeout."""
+    a, b, _ = machines = list(map(new_machine, "abw"))
+    gateway = new_machine("gateway")
+    with founded(machines, work, 1), running_as_gateway(gateway, a, work):
+        # A gateway tells the witness from the routes that it has looked up.
+        assert {send(gateway, "GET", number).status for number in range(32)} == {404}
+        written = [gateway.rest("PUT", f"/v1/buckets/{BUCKET}/objects/turn-{number}", {}) for number in range(12)]
+        names = {member["id"]: member["name"] for member in a.status()["members"]}
+        assert {names[answer["node"]["id"]] for answer in written} == {"a", "b"}
+
+        card.set_costs(Costs(sync_s=LONG_SYNC_S))
+        for endpoint in [machine.cluster.s3_endpoints[0] for machine in (a, b, gateway)]:
+            for number, size in enumerate([100, 100, 20_000, 5 * MIB] * 3):
+                target, body = f"/{BUCKET}/{number}", os.urandom(size)
+                for method, headers, status in (("PUT", {"if-none-match": "*"}, 200), ("PUT", {}, 200), ("DELETE", {}, 204)):
+                    begun = time.monotonic()
+                    assert ask(endpoint, method, target, body * (method == "PUT"), headers).status == status
+                    assert time.monotonic() - begun < LONG_SYNC_S, f"{method} {headers} of {size} bytes through {endpoint}"
+        assert not card.is_idle() and not list(pieces_in(card.source))
+
+
+@pytest.mark.parametrize("disk_count", [1, 3])
+def test_uploads_slow_down_to_the_disk_of_a_witness_that_stands_in(card, new_machine, work, disk_count):
+    """Every upload once got 503 whose chunk did not fit into the 64 MiB that may wait for the witness's disk."""
+    a, b, _ = machines = list(map(new_machine, "abw"))
+    body = os.urandom(8 * MIB)
+    keys = [f"{number}-{len(body)}" for number in range(24)]
+    with founded(machines, work, disk_count):
+        b.power_off()
+        a.wait_for_members(disk_count + 1)
+        card.set_costs(SD_CARD)
+        with ThreadPoolExecutor(len(keys)) as pool:
+            answers = [pool.submit(send, a, "PUT", key, body) for key in keys]
+            while not all(answer.done() for answer in answers):
+                assert send(a, "PUT", "small", b"small").status == 200
+                time.sleep(1)
+        assert Counter(answer.result().status for answer in answers) == {200: len(keys)}
+        assert {piece.key for piece in pieces_in(card.source)} == set(keys)
 
 
 def test_one_coded_machine_grows_to_two_and_a_witness_and_then_to_three(new_machine, work):

@@ -6,6 +6,7 @@
 //! **Weak**: qemu keeps the memory order and the kernel of its host, and version 7.2 lacks `preadv2`, so every read may wait.
 //! The tests run an unoptimised build, so they miss bugs that appear only with compiler optimisations.
 
+use crate::build::{self, CHECKED};
 use crate::process::{self, answers, command};
 use crate::rust_tests::TestProgram;
 use crate::step::{Outcome, StepFailure};
@@ -48,6 +49,7 @@ const RUST_TESTS: &[(&str, &[&str])] = &[
 const PYTHON_TESTS: &[&str] = &[
     "tests/platforms/test_three_nodes.py",
     "tests/platforms/test_static_names.py",
+    "tests/platforms/test_witness_memory.py",
     "tests/backups/test_format.py::test_an_earlier_archive_is_restored",
     "tests/clients/test_releases.py::releases-short",
 ];
@@ -67,6 +69,10 @@ pub fn run() -> Outcome {
     let mut pytest = machine.command(&setup::python());
     pytest.args(["-m", "pytest", "--verbose", &binary]).args(PYTHON_TESTS);
     pytest.arg(format!("--note-skips={}", skipped::file()?.display()));
+    if !IS_NATIVE {
+        let native = build::program("holdfast", CHECKED)?;
+        pytest.arg(format!("--native-binary={}", native.display()));
+    }
     process::run(pytest.env("CC", C_COMPILER))
 }
 
