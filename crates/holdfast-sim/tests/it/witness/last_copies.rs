@@ -7,6 +7,7 @@ use holdfast_core::bodies::placement::chunk_partition;
 use holdfast_core::layout::Layout;
 use holdfast_core::layout::LayoutEdit::{AcceptSingleCopies, Drain, Remove};
 use holdfast_core::types::erasure::{Piece, PieceId};
+use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::request::Answer;
@@ -22,6 +23,10 @@ use crate::small_cluster::{PARTITION_BITS, SmallCluster, member, node_at};
 
 fn is_make(message: &Message) -> bool {
     matches!(message, Message::Piece { ask, .. } if matches!(**ask, PieceRequest::Make(..)))
+}
+
+fn is_proposal(message: &Message) -> bool {
+    matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Prepare(..) | LayoutRequest::Accept(..)))
 }
 
 /// Lets a copy rot on the first node, and drains all other nodes. The second one holds the only intact copy.
@@ -126,7 +131,8 @@ fn a_server_that_returns_during_a_write_does_not_get_its_single_copy() {
     cut(&mut cluster, &links_of(&machines, SECOND));
     let accept = AcceptSingleCopies(absent.iter().copied().map(node_at).collect());
     change(&mut cluster, 0, &[accept]);
-    // The server learns of the layout meanwhile, or its answers would be refused as outdated.
+    // The server adopts this layout before the write, and the layout that ends single copies is never chosen.
+    cluster.delay(|_, _, message| is_proposal(message));
     for at in absent {
         cluster.join(*at, witness);
         cluster.pass_ms(5_000);
