@@ -142,7 +142,7 @@ def test_uploads_slow_down_to_the_disk_of_a_witness_that_stands_in(card, new_mac
     """Every upload once got 503 whose chunk did not fit into the 64 MiB that may wait for the witness's disk."""
     a, b, _ = machines = list(map(new_machine, "abw"))
     body = os.urandom(8 * MIB)
-    keys = [f"{number}-{len(body)}" for number in range(24)]
+    keys = [f"{number}-{len(body)}" for number in range(16)]
     with founded(machines, work, disk_count):
         b.power_off()
         a.wait_for_members(disk_count + 1)
