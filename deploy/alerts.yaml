@@ -313,6 +313,13 @@ groups:
         annotations:
           summary: "a stored policy has a statement that cannot be enforced"
           do: "`holdfast cluster status` names the policy; set it again without that statement"
+      - alert: HoldfastPastKeyExpiring
+        expr: max by (job) (holdfast_health_finding{kind="past_key_expiring"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "an access key that sees the past ends within a day, or has ended"
+          do: "`holdfast cluster status` names the key; copy what you need with it, and delete it"
       - alert: HoldfastImportStalled
         expr: max by (job) (holdfast_health_finding{kind="import_stalled"}) == 1
         for: 15m

@@ -61,6 +61,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastAuditDropped": ({"holdfast_audit_dropped_total": "0+1"}, 20),
     "HoldfastReplicationBehind": (found("replication_behind"), 20),
     "HoldfastPolicyUnenforced": (found("policy_unenforced"), 20),
+    "HoldfastPastKeyExpiring": (found("past_key_expiring"), 20),
     "HoldfastImportStalled": (found("import_stalled"), 20),
     "HoldfastImportOutdated": (found("import_outdated"), 20),
     "HoldfastBackupOld": (found("backup_old"), 20),

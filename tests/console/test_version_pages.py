@@ -14,6 +14,7 @@ from urllib.parse import urlencode
 import browser
 import pytest
 from fixtures.cluster import until
+from identity.rest_calls import client_of
 from playwright.sync_api import expect
 
 pytestmark = [pytest.mark.soak, pytest.mark.needs("chromium")]
@@ -228,6 +229,28 @@ def test_a_version_is_retained_and_held(s3, page):
     press(page, "Undelete")
     page.get_by_role("link", name="Current object").wait_for()
     assert list(contents(s3)) == [key]
+
+
+@pytest.mark.cluster(nodes=1, settings=["unsafe_lifecycle_day_s=2"])
+def test_the_page_of_a_rewind_offers_a_key_that_sees_that_time(site, s3, page):
+    set_versioning(s3)
+    put(s3, KEY, "good")
+    # The page's time is a whole second, and includes the writes of that second.
+    then = datetime.now(UTC).replace(microsecond=0)
+    until(lambda: datetime.now(UTC) > then + timedelta(seconds=1.1))
+    put(s3, KEY, "wrecked")
+    page.goto(f"{HOME}/rewind?{urlencode({'prefix': FOLDER, 'to': then.isoformat()})}")
+    press(page, "Create such a key")
+    sheet = page.get_by_label("A key that sees the past")
+    expect(sheet).to_contain_text(f"This key reads {BUCKET}/{FOLDER} as it was")
+    inspect(page, "past-key")
+    key_id, secret = re.findall(r"AWS_\w+=(\w+)", sheet.inner_text())
+    past = client_of(site, {"access_key_id": key_id, "secret_access_key": secret})
+    assert past.get_object(Bucket=BUCKET, Key=KEY)["Body"].read() == b"good"
+    page.goto("/console/keys")
+    page.get_by_role("button", name="sees the past").click()
+    page.get_by_text(f"It only reads {BUCKET}/{FOLDER} as it was").wait_for()
+    inspect(page, "past-key-listed")
 
 
 def test_deleted_objects_are_shown_on_request_and_undeleted(s3, page):

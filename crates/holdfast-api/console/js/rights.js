@@ -43,8 +43,18 @@ export function rightsFields(policy, { isRole = false, isNamed = false, isNewKey
   return { fields: [fields(kind, buckets, prefix, until), long.node], read };
 }
 
+/** What a key that sees the past reads, in words. Undefined for any other boundary. */
+export function pastInWords(boundary) {
+  if (!boundary?.startsWith('{"SeesThePast"')) return undefined;
+  const { Bucket, Prefix, At } = JSON.parse(boundary).SeesThePast;
+  return `${Bucket}${Prefix ? `/${Prefix}` : ""} as it was at ${when(At)}`;
+}
+
+const boundaryInWords = (boundary) => (pastInWords(boundary) ? [h("p", { class: "break" }, `It only reads ${pastInWords(boundary)}.`)]
+  : [h("p", {}, "Its boundary must allow each request, too:"), inWords(boundary)]);
+
 export const rightsInWords = ({ policy, boundary, expires, user, warnings }) => [policy ? inWords(policy) : h("p", {}, user ? "This key has all rights of its user." : "This key has all rights."), policyWarnings(warnings),
-  ...(boundary ? [h("p", {}, "Its boundary must allow each request, too:"), inWords(boundary)] : []),
+  ...(boundary ? boundaryInWords(boundary) : []),
   ...(expires ? [h("p", {}, `Expiry: ${when(expires)}`)] : []),
   h("p", {}, user ? `It can do no more than the user ${user} may.` : "The key has no user, so these rights apply to the buckets of all owners."),
   h("p", { class: "dim" }, "The policy of a bucket can allow or forbid more. What is forbidden anywhere is refused.")];
@@ -69,7 +79,7 @@ export function rightsSheet(key, changed) {
   }
   const sheet = h("div", { class: "sheet new" }, form({ label, button: "Replace the rights", submit, isMain: true, beside: button("Close", () => sheet.remove()) },
     h("h2", { class: "break" }, label), rightsInWords(key),
-    key.policy && (key.boundary || key.expires) && h("p", {}, "Choosing all rights also removes boundary and expiry."), fields(user), rights.fields));
+    key.policy && (key.boundary || key.expires) && !pastInWords(key.boundary) && h("p", {}, "Choosing all rights also removes boundary and expiry."), fields(user), rights.fields));
   setTimeout(() => sheet.querySelector("select").focus());
   return sheet;
 }

@@ -82,7 +82,8 @@ impl Call {
             response.insert("x-amz-tagging-count", tags.0.len().into());
         }
         // As in AWS, a request with a version id gets no expiration header, even if that version is current.
-        if self.version.is_none() {
+        // Neither does a read of the past, whose version may be an old one.
+        if self.version.is_none() && self.caller.past_ms().is_none() {
             add_expiry_headers(object, sibling.content.size, sibling.modified_ms(), &tags, response).await;
         }
     }

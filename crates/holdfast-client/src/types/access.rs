@@ -86,7 +86,8 @@ pub struct NewKey {
     /// 8 to 512 bytes without control characters. Default: a new one
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_access_key: Option<String>,
-    /// The JSON text of a second policy, which must allow every request too
+    /// The JSON text of a second policy, which must allow every request too. A key that sees the past has this instead:
+    /// `{"SeesThePast": {"Bucket": "backups", "At": "2026-03-01T14:30:00Z"}}`, perhaps with a `Prefix`
     #[serde(skip_serializing_if = "Option::is_none")]
     pub boundary: Option<String>,
     /// From this time on, the key is refused like a disabled one. It must be in the future
@@ -130,7 +131,8 @@ pub struct Key {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
     pub policy: Option<String>,
-    /// The JSON text of a second policy, which must allow every request too
+    /// The JSON text of a second policy, which must allow every request too. A key that sees the past has this instead:
+    /// `{"SeesThePast": {"Bucket": "backups", "At": "2026-03-01T14:30:00Z"}}`, perhaps with a `Prefix`
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
     pub boundary: Option<String>,

@@ -71,6 +71,7 @@ pub fn finding_kinds() -> Object {
         "import_outdated",
         "restore_unfinished",
         "backup_old",
+        "past_key_expiring",
         "disk_low",
         "disk_size_unknown",
         "garbage_backlog",

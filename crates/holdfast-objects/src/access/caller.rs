@@ -14,6 +14,7 @@ use holdfast_s3::model::acl::RequestedAcl;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::model::write_conditions::WriteConditions;
+use holdfast_s3::policy::past_view::PastView;
 use holdfast_s3::policy::{ObjectTags, PolicyRequest, RequestSteps, judged_action};
 use holdfast_s3::request::ListingScope;
 use holdfast_s3::signature::SignatureFacts;
@@ -22,6 +23,7 @@ use http::header::{REFERER, USER_AGENT};
 use http::{HeaderMap, HeaderValue};
 
 use super::AuditTrail;
+use super::past_views::view_of;
 use super::recorder::Recorder;
 use super::sts::rights::TemporaryKey;
 use super::write_facts::WriteFacts;
@@ -73,6 +75,8 @@ pub struct Caller {
     pub(crate) session_policy: Option<Arc<str>>,
     /// The permissions boundary of the client's access key, which must also allow every request.
     pub(crate) boundary: Option<Arc<str>>,
+    /// What the client's key reads, if it sees the past. `boundary` is then the text of this view, and no policy.
+    pub(crate) past: Option<Arc<PastView>>,
     pub(crate) temporary: Option<Arc<TemporaryKey>>,
     /// When the client's temporary key was issued, in Unix seconds. Policies read it as `aws:TokenIssueTime`.
     pub(crate) token_issued_s: Option<u64>,
@@ -354,6 +358,11 @@ impl Caller {
         self.manages_keys
     }
 
+    /// The time at which the client sees its bucket, if its key sees the past.
+    pub fn past_ms(&self) -> Option<u64> {
+        self.past.as_ref().map(|view| view.at_ms)
+    }
+
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
     }
@@ -409,6 +418,7 @@ impl Caller {
             key_stamp: key.stamp(),
             policies: key.policy.clone().map(|policy| vec![policy]),
             boundary: key.boundary.clone(),
+            past: view_of(key),
             source,
             ..Self::default()
         }
@@ -451,6 +461,7 @@ impl Caller {
             role_policies,
             has_only_named_policies,
             boundary: self.boundary,
+            past: self.past,
             source: self.source,
             ..Self::default()
         }
@@ -524,7 +535,11 @@ impl Caller {
             // Truncate the bucket's name: the client chooses it, and a batch repeats this message for each key.
             wanted.resource(&bucket[..bucket.floor_char_boundary(BUCKET_NAME_BYTES_MAX)])
         );
-        OperationError::denied(reason, message)
+        let denied = OperationError::denied(reason, message);
+        match &self.past {
+            Some(view) => denied.followed_by(&format!("; this key only reads {view}, with the rights on versions")),
+            None => denied,
+        }
     }
 }
 

@@ -181,9 +181,11 @@ impl Caller {
             }
         }
         let users_boundary = rights.and_then(|rights| rights.boundary.as_ref());
+        // `rights.rs` enforces the boundary of a key that sees the past, which is no policy.
+        let keys_boundary = self.boundary.as_ref().filter(|_| self.past.is_none());
         for (source, text, requests) in [
             (PolicySource::UserBoundary, users_boundary, for_user),
-            (PolicySource::KeyBoundary, self.boundary.as_ref(), for_key),
+            (PolicySource::KeyBoundary, keys_boundary, for_key),
             (
                 PolicySource::Session,
                 self.session_policy.as_ref(),

@@ -7,7 +7,8 @@
 //! `filled_buckets.rs` keeps clients out of replicas and of buckets that are being restored. `sign_in.rs` has what a
 //! front end reads before its client is authenticated. [`identity`] names users, groups and named policies,
 //! `caller_policies.rs` combines a caller's policies, `identity_denials.rs` applies their denials outside buckets, and
-//! [`explain`] says why a request is refused, from the notes of `recorder.rs`.
+//! [`explain`] says why a request is refused, from the notes of `recorder.rs`. `past_views.rs` confines the keys that
+//! see the past.
 
 mod admin_token;
 mod admission;
@@ -27,6 +28,7 @@ pub mod keys;
 pub(crate) mod link_keys;
 mod open_bucket;
 pub(crate) mod open_object;
+pub(crate) mod past_views;
 pub mod policy_review;
 mod recorder;
 pub(crate) mod rights;

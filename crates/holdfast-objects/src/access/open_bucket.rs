@@ -7,28 +7,39 @@ use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
 
+use super::Caller;
 use crate::server::Operator;
 
 /// A bucket in which a request was allowed. The operations on objects take this type, and a front end gets it only from
 /// a function that judges a caller, such as [`open_bucket`](super::open_bucket()).
 #[derive(Clone, Debug)]
-pub struct OpenBucket(Arc<Bucket>);
+pub struct OpenBucket {
+    row: Arc<Bucket>,
+    /// The time at which reads see the bucket, for a client whose key sees the past.
+    pub(crate) past_ms: Option<u64>,
+}
 
 impl OpenBucket {
     /// Opens a bucket without checking rights, for code that has authorized its client itself, or has no client.
-    pub(crate) const fn unchecked(bucket: Arc<Bucket>) -> Self {
-        Self(bucket)
+    pub(crate) const fn unchecked(row: Arc<Bucket>) -> Self {
+        Self { row, past_ms: None }
+    }
+
+    /// Opens a bucket for a client that has just been authorized, as that client sees it.
+    pub(super) fn seen_by(caller: &Caller, row: Arc<Bucket>) -> Self {
+        let past_ms = caller.past_ms();
+        Self { row, past_ms }
     }
 
     /// Opens a bucket for an operator's task that no policy restricts, such as a backup.
     #[must_use]
     pub const fn for_operator(_: Operator, bucket: Arc<Bucket>) -> Self {
-        Self(bucket)
+        Self::unchecked(bucket)
     }
 
     #[must_use]
     pub fn into_row(self) -> Arc<Bucket> {
-        self.0
+        self.row
     }
 }
 
@@ -36,6 +47,6 @@ impl Deref for OpenBucket {
     type Target = Bucket;
 
     fn deref(&self) -> &Bucket {
-        &self.0
+        &self.row
     }
 }

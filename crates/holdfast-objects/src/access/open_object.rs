@@ -69,6 +69,7 @@ impl OpenObject<'_> {
         if let Some(pending) = &self.pending {
             let shown = sibling.map_or(ShownSiblings::Newest, ShownSiblings::One);
             let record = RecordRef::new(self.backend, &self.bucket, self.key).named(self.version);
+            let record = record.as_of(self.bucket.past_ms);
             pending.read(record, None, WantedBodies::None, shown).await?;
         }
         Ok(self.bucket)
@@ -123,7 +124,7 @@ pub async fn open_object<'a>(
     confine(backend, ruling, caller, &bucket, wanted).await?;
     Ok(OpenObject {
         version: checked_version(&bucket, version)?,
-        bucket: OpenBucket::unchecked(bucket),
+        bucket: OpenBucket::seen_by(caller, bucket),
         backend,
         key: wanted.key,
         pending,

@@ -22,7 +22,7 @@ use holdfast_s3::model::names::ACCOUNT;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::model::write_conditions::WriteConditions;
 use holdfast_s3::policy::public_access::PublicAccessBlock;
-use holdfast_s3::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest};
+use holdfast_s3::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest, judged_action};
 
 use super::audited::AuditedKey;
 use super::caller_policies::{AskedPolicy, PolicySource};
@@ -30,7 +30,7 @@ use super::filled_buckets::require_open;
 use super::strangers::{is_for_strangers, why_not_for_strangers};
 use super::write_facts::write_facts;
 use super::write_grants::require_own_siblings;
-use super::{Caller, OpenBucket, WantedAction};
+use super::{Caller, OpenBucket, WantedAction, past_views};
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
@@ -169,7 +169,7 @@ pub async fn open_bucket(
     )?;
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
     confine(backend, ruling, caller, &bucket, wanted).await?;
-    Ok(OpenBucket::unchecked(bucket))
+    Ok(OpenBucket::seen_by(caller, bucket))
 }
 
 /// Like [`open_bucket`], for facts that an operator needs to run the cluster, such as a bucket's size. No
@@ -198,6 +198,9 @@ pub(crate) async fn confine(
     wanted: WantedAction<'_>,
 ) -> BackendResult<()> {
     require_open(bucket, wanted)?;
+    if let Some(view) = &caller.past {
+        Box::pin(past_views::require_shown(backend, bucket, view)).await?;
+    }
     if ruling == Ruling::OwnObjectsOnly {
         // The box keeps this rarely needed read from enlarging the future of every request.
         Box::pin(require_own_siblings(
@@ -298,7 +301,11 @@ pub(crate) fn rule(
     bucket: Option<&Bucket>,
     wanted: WantedAction<'_>,
 ) -> BackendResult<Ruling> {
-    let wanted = wanted.in_bucket(bucket);
+    let mut wanted = wanted.in_bucket(bucket);
+    if caller.past.is_some() {
+        // Each read of the past may return an old version, so it needs the action for versions.
+        wanted.action = judged_action(wanted.action, true, true);
+    }
     if let Some(recorder) = &caller.recorder {
         recorder.begin(wanted.judged_action());
     }
@@ -329,6 +336,9 @@ fn rule_on_action(
 ) -> BackendResult<Ruling> {
     let is_unexpected = |(id, bucket): (&str, &Bucket)| !is_owner(backend, id, caller, bucket);
     if wanted.expected_owner.zip(bucket).is_some_and(is_unexpected) {
+        return Ok(Ruling::Denied);
+    }
+    if (caller.past.as_ref()).is_some_and(|view| !past_views::is_within(view, name, wanted)) {
         return Ok(Ruling::Denied);
     }
     if caller.principal.is_empty() && !is_for_strangers(bucket, wanted) {
@@ -439,6 +449,7 @@ pub async fn visible_buckets(backend: &Backend, caller: &Caller) -> BackendResul
     }
     let mut buckets = backend.client.buckets().await?;
     buckets.retain(|bucket| !is_hidden(&bucket.name) && (caller.manages_keys || !caller.is_guest_in(bucket)));
+    buckets.retain(|bucket| caller.past.as_ref().is_none_or(|view| view.bucket == bucket.name));
     let is_as_in_minio = (caller.user_rights.as_ref()).is_some_and(|rights| rights.has_only_minio_policies());
     buckets.retain(|bucket| {
         let may = |wanted| rule(backend, caller, &bucket.name, Some(bucket), wanted) == Ok(Ruling::Allowed);

@@ -1,7 +1,7 @@
 //! The points at which the path of a request meets the features. `features/hooks.rs` says what each feature does there.
 //!
 //! **Invariant**: a request to a bucket that uses no feature allocates nothing here. Its [`Hook`] is `None`, and the
-//! hooks of a miss are called only during an import.
+//! hooks of a miss are called only during an import. Those of the past are called only for a key that sees it.
 
 use std::any::Any;
 use std::net::IpAddr;
@@ -84,6 +84,21 @@ pub(crate) trait Hooks: Any + Send + Sync {
         sibling: (VersionId, &'a Sibling),
         range: Range<u64>,
     ) -> HookFuture<'a, BoxStream<'static, Result<Bytes, ReadFault>>>;
+
+    /// Reads the record that a client sees whose key shows the bucket as it was at `at_ms`.
+    fn read_past<'a>(
+        &self,
+        record: RecordRef<'a>,
+        at_ms: u64,
+        r: Option<u8>,
+        bodies: WantedBodies,
+    ) -> HookFuture<'a, GetOutcome>;
+
+    /// Lists the page that such a client sees.
+    fn list_past<'a>(&self, backend: &'a Backend, list: List, at_ms: u64) -> HookFuture<'a, ListOutcome>;
+
+    /// Whether a confirmed read lacks an object that `read_past` has not found (rule J1).
+    fn confirm_past_absence<'a>(&self, record: RecordRef<'a>, at_ms: u64) -> HookFuture<'a, bool>;
 
     /// Reports that a read has met a range of a body that no member has. The hook must not block.
     fn on_loss(&self, bucket: String, key: String, version: VersionId, range: ReadChunk);

@@ -10,7 +10,7 @@ use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
 use crate::access::{self, Caller, OpenBucket, WantedAction};
 use crate::backend::Backend;
-use crate::error::BackendResult;
+use crate::error::{BackendResult, OperationError};
 use crate::storage::hidden_buckets::is_hidden;
 
 const COUNTS_AT_ONCE: usize = 8;
@@ -59,6 +59,10 @@ pub async fn counted_bucket(
 ) -> BackendResult<(OpenBucket, ObjectCount)> {
     let wanted = WantedAction::list("", "", PAGE_ENTRIES_MAX.into());
     let bucket = access::open_bucket_for_operator(backend, caller, name, wanted).await?;
+    if bucket.past_ms.is_some() {
+        let message = "a key that sees the past cannot count objects, because only today's are counted; list them";
+        return Err(OperationError::Denied(message.into()));
+    }
     let count = backend.client.count(bucket.settings).await?;
     Ok((bucket, count))
 }

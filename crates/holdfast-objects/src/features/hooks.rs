@@ -19,7 +19,7 @@ use holdfast_s3::configuration::notification::EventName;
 use super::lost_objects::{ChunkSpan, LostKey};
 use super::quotas::WriteQuotas;
 use super::replication::enqueue;
-use super::{FeatureState, audit, events, imports, quotas};
+use super::{FeatureState, audit, events, imports, past_keys, quotas};
 use crate::backend::Backend;
 use crate::backend::hooks::{FinishedWrite, Hook, HookFuture, Hooks, PendingStore, WriteAdmission, WriteDemand};
 use crate::backend::records::RecordRef;
@@ -98,6 +98,24 @@ impl Hooks for FeatureState {
         range: Range<u64>,
     ) -> HookFuture<'a, BoxStream<'static, Result<Bytes, ReadFault>>> {
         imports::serve::stream_from_source(record, sibling, range).boxed()
+    }
+
+    fn read_past<'a>(
+        &self,
+        record: RecordRef<'a>,
+        at_ms: u64,
+        r: Option<u8>,
+        bodies: WantedBodies,
+    ) -> HookFuture<'a, GetOutcome> {
+        past_keys::reads::read(record, at_ms, r, bodies).boxed()
+    }
+
+    fn list_past<'a>(&self, backend: &'a Backend, list: List, at_ms: u64) -> HookFuture<'a, ListOutcome> {
+        past_keys::reads::list(&backend.client, list, at_ms).boxed()
+    }
+
+    fn confirm_past_absence<'a>(&self, record: RecordRef<'a>, at_ms: u64) -> HookFuture<'a, bool> {
+        past_keys::reads::is_absent(record, at_ms).boxed()
     }
 
     fn on_loss(&self, bucket: String, key: String, version: VersionId, range: ReadChunk) {

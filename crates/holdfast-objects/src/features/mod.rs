@@ -9,6 +9,7 @@
 mod attribute_move;
 pub mod events;
 pub mod lost_objects;
+pub mod past_keys;
 pub mod quotas;
 pub mod remotes;
 pub mod unenforced_policies;
@@ -51,6 +52,7 @@ use imports::activity::ImportActivity;
 use imports::job::Imports;
 use lost_objects::LostObjects;
 use lost_objects::jobs::{AuditAfterRemoval, MarkReview};
+use past_keys::expiry::watch_keys;
 use quotas::meters::UsageMeters;
 use quotas::neighbours::receive_measurements;
 use remotes::clients::RemoteClients;
@@ -99,6 +101,7 @@ pub fn start_jobs(backend: &Arc<Backend>) -> Jobs {
     if let Some(running) = backend.running_node() {
         jobs.spawn(backend, AuditAfterRemoval::new(backend, running.layouts()));
         jobs.spawn_task(watch_policies(Arc::clone(backend), node.registry_changes()));
+        jobs.spawn_task(watch_keys(Arc::clone(backend), node.registry_changes()));
     }
     if let Some(message_life_ms) = node.message_life_ms() {
         // The lifecycle job runs on every node, and each node expires only its own shards of a bucket.

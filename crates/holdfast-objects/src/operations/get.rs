@@ -81,10 +81,15 @@ impl ObjectRef<'_> {
     /// Fails unless a confirmed read lacks the object, too (rule J1). Call it only after [`Self::get`] has found none,
     /// which authorizes the answer.
     pub async fn confirm_absence(self) -> BackendResult<()> {
-        let read = self.unjudged().read_confirmed(WantedBodies::None).await?;
         // During an import, ignore an imported copy, because the source has answered that the key is gone (rule M6).
         let is_overruled = |sibling: &Sibling| self.bucket.settings.is_importing() && sibling.dot.is_imported();
-        if read.record.visible().is_none_or(is_overruled) {
+        let is_absent = if let Some(at_ms) = self.past_ms {
+            self.backend.hooks.confirm_past_absence(self.unjudged(), at_ms).await?
+        } else {
+            let read = self.unjudged().read_confirmed(WantedBodies::None).await?;
+            read.record.visible().is_none_or(is_overruled)
+        };
+        if is_absent {
             return Ok(());
         }
         Err(ServiceUnavailable

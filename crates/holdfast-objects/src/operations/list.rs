@@ -34,7 +34,7 @@ pub async fn list(backend: &Backend, bucket: &OpenBucket, mut list: List) -> Bac
     }
     list.count_max = list.count_max.min(PAGE_ENTRIES_MAX);
     list.scope.allows_short_page = true;
-    list_for_client(backend, bucket, list).await
+    list_for_client(backend, bucket, bucket.past_ms, list).await
 }
 
 /// Lists one page of versions for a client.
@@ -43,7 +43,7 @@ pub async fn list_versions(
     bucket: &OpenBucket,
     query: VersionQuery<'_>,
 ) -> BackendResult<VersionPage> {
-    versions_page(backend, bucket, query, false).await
+    versions_page(backend, bucket, bucket.past_ms, query, false).await
 }
 
 /// Like [`list_versions`], but a slow listing may return a short or empty page even if more pages follow.
@@ -52,7 +52,7 @@ pub async fn list_versions_in_time(
     bucket: &OpenBucket,
     query: VersionQuery<'_>,
 ) -> BackendResult<VersionPage> {
-    versions_page(backend, bucket, query, true).await
+    versions_page(backend, bucket, bucket.past_ms, query, true).await
 }
 
 /// Lists a full page of the keys that this cluster stores. Unlike [`list`], it does not ask the source of an import.
@@ -77,15 +77,17 @@ pub async fn stored_versions(
 pub(super) async fn versions_page(
     backend: &Backend,
     bucket: &Bucket,
+    past_ms: Option<u64>,
     query: VersionQuery<'_>,
     allows_short_page: bool,
 ) -> BackendResult<VersionPage> {
     let send = |mut list: List| {
         list.scope.allows_short_page = allows_short_page;
-        list_for_client(backend, bucket, list)
+        list_for_client(backend, bucket, past_ms, list)
     };
     let current = |key: String| async move {
         RecordRef::new(backend, bucket, &key)
+            .as_of(past_ms)
             .read_for_client(None, WantedBodies::None)
             .await
     };
@@ -169,7 +171,15 @@ pub async fn list_uploads(backend: &Backend, bucket: &OpenBucket, query: &Upload
 }
 
 /// Lists one page as a client must see it. During an import, that includes the keys of the source (rule M6).
-async fn list_for_client(backend: &Backend, bucket: &Bucket, list: List) -> BackendResult<ListOutcome> {
+async fn list_for_client(
+    backend: &Backend,
+    bucket: &Bucket,
+    past_ms: Option<u64>,
+    list: List,
+) -> BackendResult<ListOutcome> {
+    if let Some(at_ms) = past_ms {
+        return backend.hooks.list_past(backend, list, at_ms).await;
+    }
     if bucket.settings.is_importing() {
         return backend.hooks.list_on_miss(backend, bucket, list).await;
     }

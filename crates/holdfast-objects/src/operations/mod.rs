@@ -67,6 +67,8 @@ pub struct ObjectRef<'a> {
     pub(crate) version: Option<VersionId>,
     /// The name of `version`, if a client has named it. Policies and answers use it.
     name: Option<&'a VersionName>,
+    /// The time at which reads see the object, for a client whose key sees the past.
+    past_ms: Option<u64>,
     /// The authorization that depends on the object's ACL or tags, and must pass before a read returns anything.
     pending: Option<&'a PendingRuling<'a>>,
     /// The client of the request, which events name. `None` for a job of the cluster.
@@ -79,7 +81,10 @@ impl<'a> ObjectRef<'a> {
     /// Refers to the object with this key, which need not exist. The caller must have validated the key.
     #[must_use]
     pub fn new(backend: &'a Backend, bucket: &'a OpenBucket, key: &'a str) -> Self {
-        Self::unchecked(backend, bucket, key)
+        Self {
+            past_ms: bucket.past_ms,
+            ..Self::unchecked(backend, bucket, key)
+        }
     }
 
     /// Like [`Self::new`], for code that has authorized its client itself, or has no client.
@@ -90,6 +95,7 @@ impl<'a> ObjectRef<'a> {
             key,
             version: None,
             name: None,
+            past_ms: None,
             pending: None,
             caller: None,
             encryption: None,
@@ -214,6 +220,7 @@ impl<'a> ObjectRef<'a> {
         RecordRef {
             version: self.version,
             name: self.name,
+            past_ms: self.past_ms,
             ..RecordRef::new(self.backend, self.bucket, self.key)
         }
     }

@@ -24,7 +24,7 @@ impl ObjectRef<'_> {
         let folder = format!("{}/", self.key.strip_suffix('/').unwrap_or(self.key));
         let mut query = VersionQuery::first_under(&folder);
         query.after.key = self.key.to_owned();
-        let page = versions_page(self.backend, self.bucket, query, false).await?;
+        let page = versions_page(self.backend, self.bucket, None, query, false).await?;
         if page.versions().next().is_some() {
             let advice = "Use `mc rm --recursive --force --versions`.";
             return Err(S3Error::minio_extension("forced deletion of a folder", advice).into());
@@ -45,7 +45,7 @@ impl ObjectRef<'_> {
                 count_max: PAGE_ENTRIES_MAX,
                 ..VersionQuery::first_under(self.key)
             };
-            let page = versions_page(self.backend, self.bucket, query, false)
+            let page = versions_page(self.backend, self.bucket, None, query, false)
                 .await?
                 .of_key(self.key);
             let mut names: Vec<_> = page.versions().map(|listed| listed.version_name()).collect();

@@ -17,6 +17,7 @@ mod identity_denials;
 mod keys;
 mod makers;
 mod parse;
+pub mod past_view;
 mod pattern;
 mod principal;
 mod prospect;

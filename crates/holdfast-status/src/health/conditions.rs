@@ -34,6 +34,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.outdated_import());
         findings.extend(self.stalled_imports());
         findings.extend(self.unenforced_policies());
+        findings.extend(self.expiring_past_keys());
         findings.extend(self.lagging_replications());
         findings
     }

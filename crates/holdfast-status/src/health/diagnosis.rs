@@ -236,6 +236,7 @@ const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
         Kind::AuditFailing | Kind::AuditDropped => "The log may miss requests.",
         Kind::ReplicationBehind => "Losing this cluster would lose the writes that were not sent.",
         Kind::PolicyUnenforced => "Clients may do what a policy seems to forbid.",
+        Kind::PastKeyExpiring => "Its clients are refused from then on, and the versions of its time may be removed.",
         Kind::ImportStalled => "Objects that are not copied yet depend on the source.",
         Kind::ImportOutdated => "What MinIO has stored since is only in its own files.",
         Kind::RestoreUnfinished => "Objects that are not restored yet are only in the archive.",

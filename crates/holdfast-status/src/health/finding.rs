@@ -4,6 +4,7 @@ use holdfast_client::types::cluster::HealthVerdict;
 use holdfast_objects::features::audit::{AUDIT_DROPPED, AUDIT_FAILING};
 use holdfast_objects::features::events::{EVENT_QUEUE_FULL, EVENTS_WAITING};
 use holdfast_objects::features::imports::{IMPORT_OUTDATED, IMPORT_STALLED};
+use holdfast_objects::features::past_keys::PAST_KEY_EXPIRING;
 use holdfast_objects::features::replication::REPLICATION_BEHIND;
 use holdfast_objects::features::unenforced_policies::POLICY_UNENFORCED;
 use holdfast_objects::server::conditions::CLOCK_JUMPED;
@@ -87,6 +88,7 @@ pub enum FindingKind {
     ImportOutdated,
     RestoreUnfinished,
     BackupOld,
+    PastKeyExpiring,
     DiskLow,
     DiskSizeUnknown,
     GarbageBacklog,
@@ -147,6 +149,7 @@ impl FindingKind {
         Self::ImportOutdated,
         Self::RestoreUnfinished,
         Self::BackupOld,
+        Self::PastKeyExpiring,
         Self::DiskLow,
         Self::DiskSizeUnknown,
         Self::GarbageBacklog,
@@ -214,6 +217,7 @@ impl FindingKind {
             Self::AuditDropped => AUDIT_DROPPED,
             Self::ReplicationBehind => REPLICATION_BEHIND,
             Self::PolicyUnenforced => POLICY_UNENFORCED,
+            Self::PastKeyExpiring => PAST_KEY_EXPIRING,
             Self::ImportStalled => IMPORT_STALLED,
             Self::ImportOutdated => IMPORT_OUTDATED,
             Self::ChunkShort => "chunk_short",
@@ -272,6 +276,7 @@ impl FindingKind {
             Self::ImportOutdated => "An import is outdated.",
             Self::RestoreUnfinished => "A restore is unfinished.",
             Self::BackupOld => "A backup is overdue.",
+            Self::PastKeyExpiring => "A key that sees the past is ending.",
             Self::DiskLow => "Disk space is low.",
             Self::DiskSizeUnknown => "Free disk space is unknown.",
             Self::GarbageBacklog => "Deleted data is piling up.",
@@ -302,6 +307,7 @@ impl FindingKind {
             Self::BackupOld
                 | Self::AuditDropped
                 | Self::PolicyUnenforced
+                | Self::PastKeyExpiring
                 | Self::Converting
                 | Self::DiskLow
                 | Self::DiskSizeUnknown
@@ -412,6 +418,7 @@ impl FindingKind {
             }
             Self::RestoreUnfinished => "a restore has not ended",
             Self::BackupOld => "the last complete backup is too old",
+            Self::PastKeyExpiring => "a [key that sees the past](../use/past.md) ends within a day, or has ended",
             Self::DiskLow => "less than 10 % of a disk is free",
             Self::DiskSizeUnknown => "a [file system](disks.md#file-systems) reports no size, so no reserve is kept",
             Self::GarbageBacklog => "the [cleanup](maintain.md#disk-space) is two hours late",
@@ -519,6 +526,7 @@ impl FindingKind {
             Self::ReplicationBehind => {
                 "`holdfast replication status` has the whole cause, and the keys that cannot be sent"
             }
+            Self::PastKeyExpiring => "copy what you need with it, and then run `holdfast key delete ID`",
             Self::PolicyUnenforced => {
                 "set that policy again without the statement; `holdfast policy show`, `bucket policy`, `user show` and \
                  their like print it"

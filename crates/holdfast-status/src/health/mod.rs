@@ -29,6 +29,7 @@ mod members;
 mod metadata;
 mod moves;
 mod outage;
+mod past_keys;
 mod pieces;
 mod policies;
 mod protection;

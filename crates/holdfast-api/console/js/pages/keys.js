@@ -7,7 +7,7 @@ import { filteredTable } from "../filtered.js";
 import { actionsColumn, button, feedback, fields, form, rowButton, text } from "../form.js";
 import { counted, when } from "../format.js";
 import { problemSheet, say } from "../notice.js";
-import { rightsFields, rightsInWords, rightsSheet, userInput } from "../rights.js";
+import { pastInWords, rightsFields, rightsInWords, rightsSheet, userInput } from "../rights.js";
 import { paths } from "../router.js";
 
 export async function show(main, { query, session, signal }) {
@@ -79,7 +79,7 @@ export async function show(main, { query, session, signal }) {
     const note = (text) => h("span", { class: "dim" }, text);
     // The root key, which cannot be turned off, has no creation time.
     const acts = !key.created ? note("always on") : isOperator ? ofOperator() : key.access_key_id === session.principal ? note("in use here") : keysMax > 0 && remove;
-    const word = key.policy || key.boundary ? "limited" : key.user ? "as its user" : "all";
+    const word = pastInWords(key.boundary) ? "sees the past" : key.policy || key.boundary ? "limited" : key.user ? "as its user" : "all";
     const edit = () => put(opened, !isOperator
       ? h("section", { class: "sheet new" }, h("h2", { class: "break" }, `Rights of ${label}`), rightsInWords(key), button("Close", () => put(opened)))
       : rightsSheet(key, () => {

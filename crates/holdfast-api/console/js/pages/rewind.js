@@ -2,8 +2,10 @@
 // Rewinds a folder to a time: shows the plan, asks, and carries out exactly the plan that was shown.
 // Each step adds a version or a delete marker, so a rewind destroys nothing and can itself be rewound.
 
-import { ask, at, get } from "../api.js";
+import { ask, at, get, send } from "../api.js";
+import { variables } from "../credentials.js";
 import { command, confirm, empty, field, h, put, table } from "../dom.js";
+import { feedback } from "../form.js";
 import { bytes, count, counted, when } from "../format.js";
 import { problemSheet } from "../notice.js";
 import { go, paths } from "../router.js";
@@ -103,9 +105,30 @@ function showPlan(route, plan, { keptSince, unknown }, place) {
  */
 const wholeSecond = (local) => new Date(local).toISOString().replace(".000Z", "Z");
 
-/** @type {(main: HTMLElement, route: Route) => Promise<void>} */
+/**
+ * Offers an access key with which other programs read the folder as it was at the time in the input.
+ * @type {(bucket: string, prefix: string, time: HTMLInputElement) => HTMLElement}
+ */
+function pastKeySheet(bucket, prefix, time) {
+  const [shown, told] = [h("div", { class: "stack", "aria-live": "polite" }), feedback()];
+  const create = async () => {
+    if (!time.reportValidity()) return;
+    const then = wholeSecond(time.value);
+    const key = await send("POST", "/v1/keys", {
+      name: `${bucket} at ${then}`, rights: ["read"], buckets: [bucket], prefix: prefix || undefined,
+      boundary: JSON.stringify({ SeesThePast: { Bucket: bucket, Prefix: prefix, At: then } }),
+    });
+    put(shown, h("p", { class: "break" }, `This key reads ${bucket}/${prefix} as it was at ${when(then)}. `,
+      key.expires && `It expires at ${when(key.expires)}. `, "Copy the secret now. It cannot be shown again."), variables(key));
+  };
+  return h("section", { class: "sheet", "aria-label": "A key that sees the past" }, h("h2", {}, "Or look at that time with any S3 client"),
+    h("p", {}, "A key that sees the past shows these objects as they were at the time above. It only reads, and nothing is copied."),
+    button("Create such a key", () => told.run(create)), told.node, shown);
+}
+
+/** @type {(main: HTMLElement, route: Route & { session: { manages_keys?: boolean, manages_own_keys?: boolean } }) => Promise<void>} */
 export async function show(main, route) {
-  const { name, query, signal } = route;
+  const { name, query, session, signal } = route;
   const [prefix, to] = [query.get("prefix") ?? "", query.get("to")];
   const head = pageHead(name, prefix, "Rewind");
   if (!await isEnabled(route)) return void put(main, head, h("div", { class: "sheet" }, needsVersioning(name)));
@@ -113,7 +136,8 @@ export async function show(main, route) {
   const place = h("section", { class: "sheet", "aria-label": "Plan", hidden: !to });
   put(main, head, h("div", { class: "sheet" }, h("p", {}, "Makes these objects what they were at an earlier time. The preview changes nothing."),
     formRow(() => go(pagePath(name, "rewind", { prefix, to: wholeSecond(time.value) })),
-      field("Back to (local time)", time), h("button", { class: "low" }, "Preview"))), place);
+      field("Back to (local time)", time), h("button", { class: "low" }, "Preview"))), place,
+    (session.manages_keys || session.manages_own_keys) && pastKeySheet(name, prefix, time));
   if (!to) return;
   /** @type {Step[]} */
   const plan = [];

@@ -10,6 +10,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::policy_review::require_readable;
 use holdfast_objects::backend::Backend;
 use holdfast_s3::encoding::written_time::WrittenTime;
+use holdfast_s3::policy::past_view::PastView;
 use holdfast_s3::policy::ready_made::{KeyRight, KeyScope};
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 
@@ -52,6 +53,24 @@ pub(crate) fn policy_of(wanted: KeyRights, backend: &Backend) -> ApiResult<Optio
     // A generated policy can be invalid too: many buckets make it too long.
     require_readable(backend, &AccessPolicy::parse(text, PolicyHolder::AccessKey)?)?;
     Ok(Some(text.into()))
+}
+
+/// Returns the validated boundary of a new key, which is a policy or a view of the past.
+pub(crate) fn boundary_of(text: Option<String>, backend: &Backend) -> ApiResult<Option<Arc<str>>> {
+    let view = text.as_deref().map_or(Ok(None), PastView::requested).map_err(|why| {
+        Problem::bad_request(
+            format!("the boundary is no valid view of the past: {why:.400}"),
+            r#"write {"SeesThePast": {"Bucket": "backups", "At": "2026-03-01T14:30:00Z"}}, and perhaps a "Prefix""#,
+        )
+    })?;
+    if let Some(view) = view {
+        return Ok(Some(view.document().to_string().into()));
+    }
+    let boundary = KeyRights {
+        policy: text,
+        ..KeyRights::default()
+    };
+    policy_of(boundary, backend)
 }
 
 const fn right(name: RightName) -> KeyRight {

@@ -17,18 +17,20 @@ use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_objects::admin::identity::{AdminError, AdminResult, Identities, KeyChange, Kind};
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_objects::backend::Backend;
+use holdfast_objects::features::past_keys;
 use holdfast_s3::admin::chosen_keys::check_key_of;
 use holdfast_s3::model::names::check_user_name;
 use holdfast_s3::policy::dialect::translate_for_key;
+use holdfast_s3::policy::past_view::PastView;
 use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::key_rights::{future_s, policy_of};
+use super::key_rights::{boundary_of, future_s, policy_of};
 use crate::http::document;
 use crate::json::{SortedJson, time};
 use crate::problem::{ApiResult, Problem};
-use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchKey, ReadFaults, WriteFaults};
+use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, NoSuchKey, ReadFaults, WriteFaults};
 use crate::rest::query::Query;
 use crate::rest::{App, By, RestState};
 
@@ -85,12 +87,13 @@ pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
 ///
 /// Only this response contains the secret. The id of a deleted key is refused, unless `reuse` is set.
 /// Needs an operator. A user's key without a policy may create keys for that user, which expire no later than itself.
+/// With a `boundary` of the kind `SeesThePast`, the key reads one versioned bucket as it was at that time.
 #[utoipa::path(
     post, path = "/v1/keys", operation_id = "create_key", tag = "keys", params(NewKeyQuery),
     request_body(content = Option<NewKey>, example = json!({"name": "laptop"})),
     responses(
         (status = 201, description = "The access key and its secret", body = KeyCreated),
-        BadRequest, AnyConflict, WriteFaults,
+        BadRequest, NoSuchBucket, AnyConflict, WriteFaults,
     )
 )]
 pub(crate) async fn create(
@@ -102,7 +105,8 @@ pub(crate) async fn create(
     let Ok(operator) = caller.require_key_manager() else {
         return created(&app.backend, &caller, create_own(&app, &caller, &query, body).await?).await;
     };
-    let key = key_of(document(body).await?, &query, &app.backend)?;
+    let mut key = key_of(document(body).await?, &query, &app.backend)?;
+    past_keys::admit(&app.backend, &caller, &mut key).await?;
     let identities = Identities::of(&app.backend, operator).reusing_names(!query.once);
     let stored = if query.reuse {
         identities.create_key(key).await
@@ -133,7 +137,8 @@ async fn create_own(app: &RestState, caller: &Caller, query: &NewKeyQuery, body:
     if chooses && caller.user_kind() != Some(UserKind::Shared) {
         caller.require_operator()?;
     }
-    let key = key_of(new, query, &app.backend)?;
+    let mut key = key_of(new, query, &app.backend)?;
+    past_keys::admit(&app.backend, &caller, &mut key).await?;
     Ok(KeyOwner::of(&app.backend, &caller)?.create(key).await?)
 }
 
@@ -145,7 +150,9 @@ async fn created(backend: &Backend, caller: &Caller, key: AccessKey) -> ApiResul
             .map(|user| format!(", user {user}"))
             .unwrap_or_default();
         let policy = key.policy.as_ref().map_or("", |_| ", with a policy");
-        (record.subject, record.detail) = (key.id.clone(), format!("named {}{user}{policy}", key.name));
+        let view = key.boundary.as_deref().and_then(PastView::stored);
+        let past = view.map(|view| format!(", reads {view}")).unwrap_or_default();
+        (record.subject, record.detail) = (key.id.clone(), format!("named {}{user}{policy}{past}", key.name));
     });
     let response = SortedJson(KeyCreated {
         status: Success::Success,
@@ -265,11 +272,12 @@ pub(crate) async fn replace_policy(
 /// Remove the policy of an access key
 ///
 /// The key also loses its boundary and its expiry. It may then do everything in every bucket whose policy does not deny it.
+/// A key that sees the past is refused.
 #[utoipa::path(
     delete, path = "/v1/keys/{id}/policy", operation_id = "remove_key_policy", tag = "keys", params(AccessKeyPath),
     responses(
         (status = 200, description = "Removed", body = KeyChanged),
-        NoSuchKey, AnyConflict, WriteFaults,
+        BadRequest, NoSuchKey, AnyConflict, WriteFaults,
     )
 )]
 pub(crate) async fn remove_policy(
@@ -364,10 +372,6 @@ fn key_of(new: NewKey, query: &NewKeyQuery, backend: &Backend) -> ApiResult<Acce
         prefix: new.prefix,
         until: new.until,
     };
-    let boundary = KeyRights {
-        policy: new.boundary,
-        ..KeyRights::default()
-    };
     let mut key = AccessKey {
         id,
         secret,
@@ -380,7 +384,7 @@ fn key_of(new: NewKey, query: &NewKeyQuery, backend: &Backend) -> ApiResult<Acce
         },
         policy: policy_of(rights, backend)?,
         user: new.user.map(Into::into),
-        boundary: policy_of(boundary, backend)?,
+        boundary: boundary_of(new.boundary, backend)?,
         expires_s: new.expires.map(|text| future_s("expires", &text)).transpose()?,
         identity: None,
     };

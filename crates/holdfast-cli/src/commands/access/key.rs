@@ -9,9 +9,11 @@ use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::access::{Key, KeyCreated, KeyRights, KeyUser, NewKey};
 use holdfast_client::types::identity::UserDetails;
 use holdfast_s3::policy::built_in::FULL_ACCESS;
+use holdfast_s3::policy::past_view::PastView;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::user_name;
+use holdfast_terminal::input::moment::{self, Moment};
 use holdfast_terminal::input::secret_file;
 use holdfast_terminal::print::{Printer, escape_control, note, print_warnings, short_date, table};
 use jiff::Timestamp;
@@ -44,6 +46,10 @@ pub enum KeyCommand {
         user: Option<String>,
         #[command(flatten)]
         limits: KeyLimitArgs,
+        /// The key only reads, and sees its --bucket as it was at this time, such as "yesterday 14:00" (UTC)
+        #[arg(long, value_name = "TIME", value_parser = moment::past)]
+        #[arg(group = "granted", requires = "bucket", conflicts_with = "policy")]
+        at: Option<Moment>,
         #[command(flatten)]
         rest: RestArgs,
     },
@@ -103,22 +109,29 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
             secret_file,
             user,
             limits,
+            at,
             rest,
         } => {
+            let (reading, view) = at.map(|at| limits.past(at)).transpose()?.unzip();
             let new = NewKey {
+                boundary: view.as_ref().map(|view| view.document().to_string()),
                 name: name.or_else(|| user.clone()).or_else(|| id.clone()).unwrap_or_default(),
                 user,
                 access_key_id: id,
                 secret_access_key: secret_file.as_deref().map(secret_file::read).transpose()?,
                 ..NewKey::default()
             };
-            let (rest, limits) = (rest.client_or_key()?, limits.rights()?);
+            let (rest, limits) = (rest.client_or_key()?, reading.or(limits.rights()?));
             let new_tenant = unknown_user(&rest, new.user.as_deref()).await;
             let created = create(&rest, new, limits, reuse_id).await?;
             if let Some(name) = new_tenant {
                 note(format_args!(
                     "note: {name} is a new tenant, which owns the buckets that it creates and sees no others"
                 ));
+            }
+            if let Some(view) = view {
+                let end = (created.key.expires.as_deref()).map(|time| format!(", and expires at {time}"));
+                note(format_args!("note: the key reads {view}{}", end.unwrap_or_default()));
             }
             print_warnings(&created.key.warnings);
             let mut lines = format!(
@@ -237,12 +250,13 @@ async fn list(rest: &RestClient, out: &mut Printer) -> Result<(), Failure> {
             Some(_) => "as its user",
             None => "all",
         };
+        let view = key.boundary.as_deref().and_then(PastView::stored);
         rows.add([
             key.access_key_id.clone(),
             key.name.clone(),
             state_of(key),
             created,
-            rights.to_owned(),
+            view.map_or_else(|| rights.to_owned(), |view| format!("reads {view}")),
             key.user.clone().unwrap_or_default(),
         ]);
     }

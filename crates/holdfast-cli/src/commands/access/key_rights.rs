@@ -6,6 +6,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use holdfast_client::types::access::{KeyRights, RightName};
 use holdfast_s3::policy::PolicyHolder;
+use holdfast_s3::policy::past_view::PastView;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::arguments::bucket_name;
@@ -55,17 +56,18 @@ pub fn scoped_rights(rights: &[RightArg], buckets: &[String], prefix: Option<Str
 #[derive(Args, Debug)]
 pub struct KeyLimitArgs {
     /// What the key may do, separated by commas
-    #[arg(long, value_enum, value_delimiter = ',')]
+    // `key create --at` joins this group, because it stands for the right to read.
+    #[arg(long, value_enum, value_delimiter = ',', group = "granted")]
     rights: Vec<RightArg>,
     /// Only in this bucket. Can be repeated. Without it, in all buckets
-    #[arg(long, requires = "rights", value_delimiter = ',', value_parser = bucket_name)]
+    #[arg(long, requires = "granted", value_delimiter = ',', value_parser = bucket_name)]
     bucket: Vec<String>,
     /// Only objects whose keys begin with this text, for example reports/
     // Rejects an empty prefix, because an unset shell variable must not open the whole bucket.
-    #[arg(long, requires_all = ["rights", "bucket"], value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, requires_all = ["granted", "bucket"], value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
     /// Only for this long from now, for example 12h or 30d
-    #[arg(long = "for", value_name = "TIME", requires = "rights", value_parser = moment::future)]
+    #[arg(long = "for", value_name = "TIME", requires = "granted", value_parser = moment::future)]
     until: Option<Moment>,
     /// A file with a policy in JSON, instead of the flags above; - for standard input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["rights", "bucket", "prefix", "until"])]
@@ -88,10 +90,28 @@ impl KeyLimitArgs {
                 ..KeyRights::default()
             }));
         }
-        Ok((!self.rights.is_empty()).then(|| KeyRights {
+        Ok((!self.rights.is_empty()).then(|| self.scoped(&self.rights)))
+    }
+
+    /// The rights and the view of a key that reads the bucket of these flags as it was at a time.
+    pub fn past(&self, at: Moment) -> Result<(KeyRights, PastView), Failure> {
+        let [bucket] = &self.bucket[..] else {
+            let failure = Failure::new("a key sees the past of only one bucket", "create a key for each bucket");
+            return Err(failure.exit(Exit::Usage));
+        };
+        let view = PastView {
+            bucket: bucket.clone(),
+            prefix: self.prefix.clone().unwrap_or_default(),
+            at_ms: at.unix_ms(),
+        };
+        Ok((self.scoped(&[RightArg::Read]), view))
+    }
+
+    fn scoped(&self, rights: &[RightArg]) -> KeyRights {
+        KeyRights {
             until: self.until.map(Moment::rfc_3339),
-            ..scoped_rights(&self.rights, &self.bucket, self.prefix.clone())
-        }))
+            ..scoped_rights(rights, &self.bucket, self.prefix.clone())
+        }
     }
 }
 
@@ -138,10 +158,13 @@ pub async fn run(args: &KeyRightsArgs, out: &mut Printer) -> Result<(), Failure>
     );
     let mut fields = json!({ "access_key_id": id, "policy": policy });
     if let Some(boundary) = &key.boundary {
-        text = format!(
-            "{text}\nIts boundary must allow each request, too:\n{}",
-            policy_file::indented(boundary)
-        );
+        text = match PastView::stored(boundary) {
+            Some(view) => format!("{text}\nIt only reads {view}"),
+            None => format!(
+                "{text}\nIts boundary must allow each request, too:\n{}",
+                policy_file::indented(boundary)
+            ),
+        };
         fields["boundary"] = boundary.as_str().into();
     }
     if let Some(expires) = &key.expires {

@@ -31,7 +31,7 @@ use serde_json::{Value, json};
 
 use super::difference::name_and_user;
 use super::progress::CountProgress;
-use super::short_forms::split_lifecycle;
+use super::short_forms::{sees_past, split_lifecycle};
 use super::state::{Entries, Entry, LiveState, Sections, entries};
 use super::tables::{
     AuditFields, BucketFields, ClusterFields, EntryFields, GroupFields, KeyFields, PolicyFields, ProviderFields,
@@ -469,15 +469,18 @@ fn keep_audit_target(live: &mut LiveState) {
 }
 
 fn key_fields(key: Key) -> EntryFields {
+    let boundary = policy(key.boundary.as_deref());
+    // The cluster derives the expiry of a key that sees the past from lifecycle rules, so no file declares it.
+    let expires = key.expires.filter(|_| !sees_past(&boundary));
     EntryFields::Keys(KeyFields {
         id: Some(key.access_key_id),
         name: Some(key.name),
         secret: SecretField::Absent,
         user: key.user,
         disabled: key.state == DISABLED,
-        expires: key.expires.as_deref().and_then(time),
+        expires: expires.as_deref().and_then(time),
         policy: policy(key.policy.as_deref()),
-        boundary: policy(key.boundary.as_deref()),
+        boundary,
     })
 }
 

@@ -7,6 +7,7 @@ use holdfast_s3::configuration::logging::LOGGING;
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::encoding::written_time::WrittenTime;
+use holdfast_s3::policy::past_view::{self, PastView};
 use holdfast_s3::policy::ready_made::{KeyRight, KeyScope, public_read};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -66,6 +67,7 @@ pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&
                 scope[limit] = value;
             }
             replace(fields, "rights", "policy", |rights| rights_policy(rights, &scope))?;
+            replace(fields, "past", "boundary", past_boundary)?;
         }
         _ => {}
     }
@@ -117,6 +119,23 @@ fn public_policy(bucket: &str, given: &Value) -> Result<Value, Wrong> {
     };
     let text = public_read(bucket, prefix).map_err(refused)?;
     Ok(serde_json::from_str(&text).expect("a ready-made policy is JSON"))
+}
+
+fn past_boundary(given: &Value) -> Result<Value, Wrong> {
+    const FORM: &str = "write { bucket = \"backups\", at = \"2026-03-01T14:30:00Z\" }, and perhaps a prefix";
+    let is_known =
+        |(name, value): (&String, &Value)| ["bucket", "at", "prefix"].contains(&&**name) && value.is_string();
+    let is_table = given.as_object().is_some_and(|fields| fields.iter().all(is_known));
+    let (true, Some(bucket), Some(at)) = (is_table, given["bucket"].as_str(), given["at"].as_str()) else {
+        return Err(unusable(given, FORM));
+    };
+    let view = PastView::new(bucket, given["prefix"].as_str().unwrap_or_default(), at);
+    view.map(|view| view.document()).or_else(|why| wrong(why, FORM))
+}
+
+/// Whether a key's boundary is a view of the past, rather than a policy.
+pub fn sees_past(boundary: &Value) -> bool {
+    boundary.get(past_view::ELEMENT).is_some()
 }
 
 fn notification(given: &Value) -> Result<Value, Wrong> {
@@ -250,6 +269,11 @@ pub fn written(section: Section, name: &str, field: &FieldSpec, value: &Value) -
         _ if value.is_null() => Vec::new(),
         (Section::Keys | Section::Roles | Section::Policies, "policy") => {
             Vec::from_iter(scope_of(value).map(written_scope))
+        }
+        (Section::Keys, "boundary") => {
+            let fields = value[past_view::ELEMENT].as_object().into_iter().flatten();
+            let given = fields.map(|(name, value)| (name.to_ascii_lowercase(), value.clone()));
+            vec![vec![("past", given.collect())]]
         }
         (Section::Buckets, "policy") => {
             let prefix = after(&value["Statement"][0]["Resource"], &format!("{ARN}{name}/"));

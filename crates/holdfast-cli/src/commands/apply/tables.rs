@@ -104,6 +104,7 @@ tables! {
         disabled: bool = Kind::Flag, Kept;
         expires: Option<String> = Kind::Time, Fixed;
         policy: Value = Kind::Policy, Kept;
+        past = Kind::ShortForm, Kept;
         boundary: Value = Kind::Policy, Fixed;
     }
     Users("users") => UserFields {

@@ -11,6 +11,7 @@ use super::edits::{check_description, check_text};
 use super::error::{AdminError, AdminResult};
 use crate::access::identity::KeyDetails;
 use crate::access::keys::{KEY_TEXTS_BYTES_MAX, new_secret};
+use crate::access::past_views::view_of;
 use crate::access::policy_review::require_enforceable;
 
 const NAME_CHARS_MAX: usize = 256;
@@ -68,6 +69,18 @@ pub(super) fn check_texts(key: &AccessKey, old: Option<&AccessKey>) -> AdminResu
         )));
     }
     Ok(())
+}
+
+/// Refuses a change by which a key that sees the past would see another time, or outlive the versions that it reads.
+pub(super) fn require_same_past(key: &AccessKey, old: &AccessKey) -> AdminResult<()> {
+    let lasts_longer = key.expires_s.unwrap_or(u64::MAX) > old.expires_s.unwrap_or(u64::MAX);
+    match view_of(old) {
+        Some(view) if lasts_longer || key.boundary != old.boundary => Err(AdminError::Invalid(format!(
+            "the key {} reads {view}, and cannot lose that limit or last longer, so create another key",
+            old.id
+        ))),
+        _ => Ok(()),
+    }
 }
 
 impl KeyChange {

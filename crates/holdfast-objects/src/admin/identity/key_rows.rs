@@ -12,7 +12,7 @@ use holdfast_node::cluster::is_secret_of;
 use parking_lot::Mutex;
 
 use super::error::{AdminError, AdminResult, Kind, unfinished};
-use super::key_edits::check_texts;
+use super::key_edits::{check_texts, require_same_past};
 use super::rows;
 use crate::access::identity::{Row, StoredUser, user_row};
 use crate::access::keys::{belongs_to, is_alive, is_user, keys_where};
@@ -158,6 +158,7 @@ pub(in crate::admin) async fn edit(
         let mut key = old.clone();
         edit(&mut key)?;
         check_texts(&key, Some(old))?;
+        require_same_past(&key, old)?;
         if key.identity.is_some() && old.identity.is_none() {
             backend.require_level(LEVEL_OF_0_4)?;
         }

@@ -82,6 +82,8 @@ pub(crate) struct RecordRef<'a> {
     pub(crate) version: Option<VersionId>,
     /// The name of `version`, if a client has named it.
     pub(crate) name: Option<&'a VersionName>,
+    /// The time at which [`Self::read_for_client`] sees the key. `None`: now.
+    pub(crate) past_ms: Option<u64>,
 }
 
 /// The version that a request names. Without versioning, the null version is simply the object.
@@ -136,7 +138,12 @@ impl<'a> RecordRef<'a> {
             key,
             version: None,
             name: None,
+            past_ms: None,
         }
+    }
+
+    pub(crate) const fn as_of(self, past_ms: Option<u64>) -> Self {
+        Self { past_ms, ..self }
     }
 
     pub(crate) fn at(self, version: Option<VersionId>) -> Self {
@@ -190,6 +197,9 @@ impl<'a> RecordRef<'a> {
 
     /// Reads the record that a client must see. During an import, that may be the source's (rule M6).
     pub(crate) async fn read_for_client(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
+        if let Some(at_ms) = self.past_ms {
+            return self.backend.hooks.read_past(self, at_ms, r, bodies).await;
+        }
         if self.bucket.settings.is_importing() {
             return self.backend.hooks.read_on_miss(self, r, bodies).await;
         }

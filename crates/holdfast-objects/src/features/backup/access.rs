@@ -14,6 +14,7 @@ use holdfast_node::cluster::{CLUSTER_KEYS, NAMED_KEYS};
 use holdfast_remote::is_remote_name;
 use holdfast_s3::model::acl::ObjectOwnership;
 use holdfast_s3::model::names::{check_policy_name, check_user_name};
+use holdfast_s3::policy::past_view::PastView;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_s3::sts::is_name;
 use serde::{Deserialize, Serialize};
@@ -260,7 +261,8 @@ impl SavedAccess {
     /// Refuses a policy that this release cannot parse, because every request of its holder would fail.
     pub(super) fn check_policies(&self) -> RequestResult<()> {
         let of_keys = self.keys.values().flatten();
-        let of_keys = of_keys.flat_map(|key| key.policy.iter().chain(&key.boundary));
+        let is_policy = |boundary: &&String| PastView::stored(boundary).is_none();
+        let of_keys = of_keys.flat_map(|key| key.policy.iter().chain(key.boundary.iter().filter(is_policy)));
         let roles = self.roles.values().flatten();
         let with_text = roles.filter(|role| !role.policy.is_empty() || role.policies.is_empty());
         for policy in of_keys.chain(with_text.map(|role| &role.policy)) {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
 use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_node::random::random_u64;
+use holdfast_s3::policy::past_view::PastView;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use serde_json::{Value, json};
 
@@ -115,6 +116,12 @@ fn copy_of(
     scope: &BTreeSet<String>,
     translation: &Translation<'_>,
 ) -> RequestResult<AccessKey> {
+    if saved.boundary.as_deref().and_then(PastView::stored).is_some() {
+        return Err(refusal(
+            id,
+            "sees the past, and a replica may keep other versions than its origin",
+        ));
+    }
     for policy in saved.policy.iter_mut().chain(&mut saved.boundary) {
         translation.apply_to_policy(policy);
     }

@@ -162,9 +162,19 @@ impl LifecycleRules {
     /// The time since which the lifecycle rules have kept every version that was current. Only rules whose prefix
     /// passes `applies` count. Returns `None` if they remove no old versions.
     pub fn versions_kept_since_ms(&self, applies: impl Fn(&str) -> bool, now_ms: u64, day_ms: u64) -> Option<u64> {
+        Some((now_ms / day_ms).saturating_sub(self.noncurrent_days_min(applies)?) * day_ms)
+    }
+
+    /// The inverse of [`Self::versions_kept_since_ms`]: the time from which the rules may remove a version that was
+    /// current at `at_ms`.
+    pub fn state_kept_until_ms(&self, applies: impl Fn(&str) -> bool, at_ms: u64, day_ms: u64) -> Option<u64> {
+        let days = self.noncurrent_days_min(applies)?;
+        Some((at_ms / day_ms + 1).saturating_add(days).saturating_mul(day_ms))
+    }
+
+    fn noncurrent_days_min(&self, applies: impl Fn(&str) -> bool) -> Option<u64> {
         let rules = self.0.iter().filter(|rule| applies(&rule.filter.prefix));
-        let days = rules.filter_map(|rule| Some(rule.noncurrent?.days)).min()?;
-        Some((now_ms / day_ms).saturating_sub(days) * day_ms)
+        rules.filter_map(|rule| Some(rule.noncurrent?.days)).min()
     }
 
     /// Whether a rule selects old versions by tags or size, and so may remove one while an older one stays.

@@ -15,7 +15,7 @@ use holdfast_s3::admin::audit::KEEP_DAYS_MAX;
 use holdfast_s3::admin::chosen_keys::{check_chosen_key, check_key_of};
 use holdfast_s3::configuration::cors::default_origins;
 use holdfast_s3::policy::built_in::BUILT_IN;
-use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use holdfast_s3::policy::{AccessPolicy, PolicyHolder, past_view};
 use holdfast_terminal::input::duration::DAY_S;
 use holdfast_types::limits::is_valid_key_id;
 use jiff::Timestamp;
@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 use super::difference::{EntryAction, EntryDifference, afterwards};
 use super::grammar::{FieldKind, FieldRule};
-use super::short_forms::{limits_of, scope_of};
+use super::short_forms::{limits_of, scope_of, sees_past};
 use super::state::{Entry, LiveState, Mistake, Sections, entries, null_limit, suggestion};
 use super::tables::{
     AuditFields, BucketFields, ClusterFields, EntrySides, KeyFields, RoleFields, SecretField, Section, TableFields,
@@ -262,6 +262,11 @@ impl EntryCheck<'_> {
                 FieldKind::Time if has_passed() => {
                     self.refuse(name, "this time has passed", "choose a later one, or remove the entry");
                 }
+                FieldKind::Policy if entry.section == Section::Keys && name == "boundary" && sees_past(new) => {
+                    if let Some(bucket) = new[past_view::ELEMENT]["Bucket"].as_str() {
+                        self.reference("past", Section::Buckets, bucket);
+                    }
+                }
                 FieldKind::Policy if !new.is_null() && entry.section != Section::Policies => self.policy(name, new),
                 _ => {}
             }
@@ -273,6 +278,7 @@ impl EntryCheck<'_> {
         for &field in &declared.nulls {
             let limit = match field {
                 _ if field == "rights" || limits_of(self.entry.section).contains(&field) => "policy",
+                "past" => "boundary",
                 "policy" | "user" | "boundary" | "expires" | "until" => field,
                 _ => continue,
             };
@@ -331,6 +337,10 @@ impl EntryCheck<'_> {
     }
 
     fn new_key(&mut self, new: &KeyFields) {
+        if sees_past(&new.boundary) && new.expires.is_some() {
+            let why = "the lifecycle rules of its bucket set the expiry of a key that sees the past";
+            self.refuse("expires", why, "write rights = [\"read\"] and `until` instead");
+        }
         let id = new.id.as_deref();
         let user = id.filter(|_| new.id == new.user && self.is_shared(id));
         // The validators check an id and a secret at once, so the id and the secret each get a valid dummy partner.
