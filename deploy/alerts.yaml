@@ -347,7 +347,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "a node or gateway lacks the master key, so requests for encrypted objects fail there"
-          do: "`holdfast cluster status` names the nodes, and a gateway names itself; put the key into their --master-key-file"
+          do: "`holdfast cluster status` names the nodes, and a gateway names itself; put the key into their --master-key-file, or check their Vault"
       - alert: HoldfastMasterKeyFileChanged
         expr: max by (job) (holdfast_health_finding{kind="master_key_file_changed"}) == 1
         for: 1m
@@ -355,6 +355,27 @@ groups:
         annotations:
           summary: "a node or gateway has the master key only in memory, and would lose it by a restart"
           do: "restart nothing; restore its --master-key-file, or run `holdfast secret replace master-key` with a new key"
+      - alert: HoldfastVaultUnavailable
+        expr: max by (job) (holdfast_health_finding{kind=~"vault_sealed|vault_unreachable"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Vault is sealed or cannot be reached, so a node or gateway that starts now gets no master key"
+          do: "restart nothing; `holdfast cluster status` has the cause. Unseal Vault, or repair the way to it"
+      - alert: HoldfastVaultRefused
+        expr: max by (job) (holdfast_health_finding{kind="vault_refused"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Vault refuses the master key to a node or gateway, which forgets the key after ten minutes"
+          do: "`holdfast cluster status` has Vault's answer; put a valid token into --vault-token-file, and check its policy"
+      - alert: HoldfastMasterKeyForgotten
+        expr: max by (job) (holdfast_health_finding{kind="master_key_forgotten"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "a node or gateway has forgotten the master key, so requests for encrypted objects fail there"
+          do: "`holdfast cluster status` has Vault's answer; put a valid token into --vault-token-file, and check its policy"
       - alert: HoldfastExpiryFailing
         expr: increase(holdfast_lifecycle_failures_total[90m]) > 0
         for: 3h

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use holdfast_objects::backend::BackendConfig;
+use holdfast_objects::encryption::vault::VaultSettings;
 use holdfast_s3::policy::dialect::Dialect;
 use holdfast_s3::website::WebsiteHosts;
 use holdfast_status::host_disks::HostDisks;
@@ -60,6 +61,8 @@ pub struct ApiConfig {
     pub master_key_file: Option<PathBuf>,
     /// A master key in hex or base64, which comes after the keys in `master_key_file`.
     pub master_key: Option<String>,
+    /// The Vault that wraps the master key, if any.
+    pub vault: Option<VaultSettings>,
     /// The length of a day in lifecycle rules. Only tests shorten it.
     pub lifecycle_day_ms: u64,
     /// The length of a day in the usage history. Only tests shorten it.
@@ -113,6 +116,7 @@ impl ApiConfig {
             root_key_id: self.root_key_id.clone(),
             master_key_file: self.master_key_file.clone(),
             master_key: self.master_key.clone(),
+            vault: self.vault.clone(),
             lifecycle_day_ms: self.lifecycle_day_ms,
             usage_day_ms: self.usage_day_ms,
             requests_max: self.limits.connections_max,
@@ -163,6 +167,7 @@ impl Default for ApiConfig {
             secrets_without_tls: None,
             master_key_file: None,
             master_key: None,
+            vault: None,
             lifecycle_day_ms: backend.lifecycle_day_ms,
             usage_day_ms: backend.usage_day_ms,
             root_key_id: None,

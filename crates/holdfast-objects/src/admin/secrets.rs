@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::cluster::secrets::TOKEN_KEY;
@@ -17,11 +17,11 @@ use crate::access::authentication::key_secret_name;
 use crate::access::keys::{edit_stored_key, new_secret};
 use crate::access::link_keys::SHARE_LINKS;
 use crate::backend::Backend;
-use crate::encryption::key_report::{KeyReplacement, MasterKeyReport};
+use crate::encryption::key_report::{KeyReplacement, MemberKeys};
 use crate::encryption::keyring::MASTER_KEY;
 use crate::error::{RequestError, RequestResult};
 use crate::features::FeatureState;
-use crate::server::{MemberStatus, Operator};
+use crate::server::Operator;
 
 const KEEP_OLD_S_MAX: u64 = 7 * 24 * 3600;
 
@@ -64,9 +64,6 @@ pub struct ReplacedSecret {
     /// The id of the access key whose secret was replaced, unless that is the root key.
     pub access_key_id: Option<String>,
 }
-
-/// A future that asks the members about their master keys. It sends nothing until it is awaited.
-pub type MemberKeys = BoxFuture<'static, Vec<(MemberStatus, Option<MasterKeyReport>)>>;
 
 /// The secrets of the cluster, and the access keys whose secret was replaced.
 pub async fn list(backend: &Backend, _: Operator) -> RequestResult<Vec<SecretInfo>> {
@@ -149,6 +146,12 @@ async fn replace_named(backend: &Backend, change: SecretChange, members: MemberK
             "omit that option",
         ));
     }
+    if of_master_key.to_file && (name != MASTER_KEY || of_master_key.gives_up) {
+        return Err(RequestError::bad_request(
+            "only a master key that is not given up can move to a file",
+            "omit that option",
+        ));
+    }
     let mut access_key_id = None;
     let value = match name {
         ROOT_KEY => {
@@ -198,17 +201,26 @@ pub(super) async fn end_sessions(client: &ClusterClient, id: &str) -> RequestRes
 
 async fn replace_master_key(backend: &Backend, replacement: KeyReplacement, members: MemberKeys) -> RequestResult<()> {
     let keyring = &backend.keyring;
-    // Read this node's master keys before the members report theirs, so that a change of the key file is noticed.
-    let own = keyring.report();
-    let members = members.await;
-    let members: Vec<_> = members
-        .iter()
-        .map(|(member, report)| (member, report.clone()))
-        .collect();
-    replacement.check(&own, &members)?;
-    keyring
-        .replace_master_key(own.first.as_deref(), replacement.gives_up)
-        .await?;
+    if keyring.has_vault() && !replacement.to_file {
+        backend.require_level(LEVEL_OF_0_5)?;
+        keyring.replace_in_vault(replacement, &members).await?;
+    } else {
+        // Read this node's master keys before the members report theirs, so that a change of the key file is noticed.
+        let own = keyring.report();
+        if replacement.to_file && own.first.is_none() {
+            return Err(RequestError::conflict(
+                "master_key_not_shared",
+                "this node has no readable --master-key-file".to_owned(),
+                "restart every node and gateway with the same key file, and keep their settings for Vault until the move",
+            ));
+        }
+        let members = members().await;
+        let members = Vec::from_iter(members.iter().map(|(member, report)| (member, report.clone())));
+        replacement.check(&own, &members)?;
+        keyring
+            .replace_master_key(own.first.as_deref(), replacement.gives_up)
+            .await?;
+    }
     if replacement.gives_up {
         warn!("the lost master key was given up: the objects that it protected can never be read");
         // Start an audit of lost objects, so that the status and `repair --lost` show those under the abandoned key.

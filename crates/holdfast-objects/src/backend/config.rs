@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use holdfast_s3::policy::dialect::Dialect;
 
+use crate::encryption::vault::VaultSettings;
+
 #[derive(Clone, Debug)]
 pub struct BackendConfig {
     pub region: String,
@@ -20,6 +22,8 @@ pub struct BackendConfig {
     pub master_key_file: Option<PathBuf>,
     /// A master key in hex or base64, which is tried after the keys in `master_key_file`.
     pub master_key: Option<String>,
+    /// The Vault that wraps the master key, if any.
+    pub vault: Option<VaultSettings>,
     /// The length of a day in lifecycle rules. Only tests shorten it.
     pub lifecycle_day_ms: u64,
     /// The length of a day in the usage history. Only tests shorten it.
@@ -42,6 +46,7 @@ impl Default for BackendConfig {
             root_key_id: None,
             master_key_file: None,
             master_key: None,
+            vault: None,
             lifecycle_day_ms: holdfast_s3::configuration::lifecycle::DAY_MS,
             usage_day_ms: holdfast_s3::configuration::lifecycle::DAY_MS,
             requests_max: 4096,

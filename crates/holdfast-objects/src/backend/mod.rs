@@ -90,7 +90,8 @@ impl Backend {
         new_hooks: impl FnOnce(&ClusterClient, &Arc<EncryptionKeys>) -> Arc<dyn Hooks>,
     ) -> Self {
         let keyring = EncryptionKeys::new(server.client().clone(), config.master_key_file.clone());
-        let keyring = Arc::new(keyring.with_master_key(config.master_key.clone()));
+        let keyring = keyring.with_master_key(config.master_key.clone());
+        let keyring = Arc::new(keyring.with_vault(config.vault.clone()));
         Self {
             client: server.client().clone(),
             hooks: new_hooks(server.client(), &keyring),

@@ -5,9 +5,11 @@
 //!
 //! **Weak**: nodes do not know the gateways, so each gateway reports only in its own status.
 
+use futures_util::future::BoxFuture;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
+use super::vault::VaultReport;
 use crate::error::RequestError;
 use crate::server::MemberStatus;
 
@@ -30,6 +32,9 @@ pub struct MasterKeyReport {
     pub first: Option<String>,
     /// Whether the file's first key differs from the master key that now wraps the cluster keys.
     pub(crate) is_new: bool,
+    /// Absent unless the member has `--master-key-vault`. Release 0.4.0 ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) vault: Option<VaultReport>,
 }
 
 /// An operator's options for replacing the master key.
@@ -38,51 +43,56 @@ pub struct KeyReplacement {
     /// Gives up the old master key as lost, and with it the objects that it protects.
     pub gives_up: bool,
     pub skips_down: bool,
+    /// Takes the new master key from the key file, although this node has a Vault.
+    pub to_file: bool,
 }
 
 /// A member, and its report if it has just sent one.
 pub type MemberKey<'a> = (&'a MemberStatus, Option<MasterKeyReport>);
 
+/// Asks the members about their master keys. No report is older than the call.
+pub type MemberKeys = Box<dyn Fn() -> BoxFuture<'static, Vec<(MemberStatus, Option<MasterKeyReport>)>> + Send + Sync>;
+
 impl KeyReplacement {
-    /// Refuses to replace the master key unless the members' reports allow it. `members` includes this node (`own`).
-    pub fn check(self, own: &MasterKeyReport, members: &[MemberKey<'_>]) -> Result<(), RequestError> {
-        let reports = || members.iter().filter_map(|(_, report)| report.as_ref());
+    /// Refuses unless this node can decrypt, or for giving up, unless no member can.
+    pub(super) fn check_old_key(self, own: &MasterKeyReport, members: &[MemberKey<'_>]) -> Result<(), RequestError> {
         let can_decrypt = |(_, report): &&MemberKey<'_>| {
             report
                 .as_ref()
                 .is_some_and(|report| report.state != MasterKeyState::Missing)
         };
         match members.iter().find(can_decrypt) {
-            Some((member, _)) if self.gives_up => {
-                return Err(refusal(
-                    "master_key_not_lost",
-                    format!(
-                        "the master key is not lost: {} can decrypt, at {}",
-                        member.name, member.rest
-                    ),
-                    "do not restart that node; put a new key into every file, and send it `holdfast secret replace \
+            Some((member, _)) if self.gives_up => Err(refusal(
+                "master_key_not_lost",
+                format!(
+                    "the master key is not lost: {} can decrypt, at {}",
+                    member.name, member.rest
+                ),
+                "do not restart that node; put a new key into every file, and send it `holdfast secret replace \
                      master-key`",
-                ));
-            }
-            Some((member, _)) if own.state == MasterKeyState::Missing => {
-                return Err(refusal(
-                    "master_key_missing",
-                    format!(
-                        "this node lacks the current master key, but {} can decrypt, at {}",
-                        member.name, member.rest
-                    ),
-                    "do not restart that node; run this command again with its address as --rest-endpoint",
-                ));
-            }
-            None if !self.gives_up => {
-                return Err(refusal(
-                    "master_key_missing",
-                    "no node that answers has the current master key".to_owned(),
-                    "put it back into --master-key-file; if it is lost, see `holdfast secret give-up --help`",
-                ));
-            }
-            _ => {}
+            )),
+            Some((member, _)) if own.state == MasterKeyState::Missing => Err(refusal(
+                "master_key_missing",
+                format!(
+                    "this node lacks the current master key, but {} can decrypt, at {}",
+                    member.name, member.rest
+                ),
+                "do not restart that node; run this command again with its address as --rest-endpoint",
+            )),
+            None if !self.gives_up => Err(refusal(
+                "master_key_missing",
+                "no node that answers has the current master key".to_owned(),
+                "put it back into --master-key-file, or restore the access to Vault; if it is lost, see `holdfast secret \
+                 give-up --help`",
+            )),
+            _ => Ok(()),
         }
+    }
+
+    /// Refuses to replace the master key unless the members' reports allow it. `members` includes this node (`own`).
+    pub fn check(self, own: &MasterKeyReport, members: &[MemberKey<'_>]) -> Result<(), RequestError> {
+        self.check_old_key(own, members)?;
+        let reports = || members.iter().filter_map(|(_, report)| report.as_ref());
         // A master key that the cluster stores itself is on every member, so no key file needs checking.
         if !self.gives_up && reports().all(|report| report.first.is_none() && report.state == MasterKeyState::Usable) {
             return Ok(());
@@ -106,16 +116,21 @@ impl KeyReplacement {
             Some(format!("{} {why}", member.name))
         };
         let obstacles: Vec<String> = members.iter().filter_map(obstacle).collect();
-        if obstacles.is_empty() {
-            return Ok(());
-        }
-        Err(refusal(
-            "master_key_not_shared",
-            format!("not every node has the new master key: {}", obstacles.join("; ")),
+        not_shared(
+            &obstacles,
             "put the same key on the first line of --master-key-file on every node, and start the nodes that are \
              down; --skip-down leaves those out",
-        ))
+        )
     }
+}
+
+/// Fails if there are obstacles, each of which says why a member lacks the new master key.
+pub(super) fn not_shared(obstacles: &[String], what_to_do: &'static str) -> Result<(), RequestError> {
+    if obstacles.is_empty() {
+        return Ok(());
+    }
+    let message = format!("not every node has the new master key: {}", obstacles.join("; "));
+    Err(refusal("master_key_not_shared", message, what_to_do))
 }
 
 fn refusal(error: &'static str, message: String, what_to_do: &'static str) -> RequestError {
@@ -155,6 +170,7 @@ mod tests {
                 },
                 first: (key != "-").then(|| key.to_owned()),
                 is_new: !["old", "-"].contains(&key),
+                vault: None,
             })
         };
         let members: Vec<_> = words.split(' ').zip(1..).map(status).collect();
@@ -192,6 +208,7 @@ mod tests {
             let replacement = KeyReplacement {
                 gives_up: asked.contains("give up"),
                 skips_down: asked.contains("skip"),
+                to_file: false,
             };
             let checked = with_members(members, |all| replacement.check(all[0].1.as_ref().unwrap(), all));
             let message = match checked {

@@ -6,7 +6,7 @@
 //!
 //! **Invariant**: the number of a cluster key is never used again. A key that was given up keeps its place.
 //!
-//! **Weak**: unless a file gives the master key, it lies on the same disks as the objects.
+//! **Weak**: unless a file or Vault gives the master key, it lies on the same disks as the objects.
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::request::ReadFault;
+use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFault};
 use holdfast_node::cluster::{CLUSTER_KEYS, ClusterClient, NAMED_KEYS};
 use holdfast_node::random::random_bytes;
 use holdfast_s3::encoding::binary::hex;
@@ -26,6 +26,8 @@ use parking_lot::Mutex;
 use tracing::warn;
 
 use super::key_report::{MasterKeyReport, MasterKeyState};
+use super::master_key::NewMasterKey;
+use super::vault::{VaultKeys, VaultSettings, vault_label};
 use super::{MasterKey, SecretKey};
 use crate::error::BackendResult;
 use crate::server::Operator;
@@ -44,16 +46,19 @@ pub(crate) const SIGNED_ONLY: &str = "signed ";
 pub(crate) const DEFAULT_KEY_SIGNED_ONLY: &str = "encryption/default-key-signed-only";
 
 pub struct EncryptionKeys {
-    client: ClusterClient,
+    pub(super) client: ClusterClient,
     master_file: Option<PathBuf>,
     /// A master key from the server's environment. It counts like a last line of the file.
     master_text: Option<String>,
+    pub(super) vault: Option<VaultKeys>,
     known: Mutex<KnownKeys>,
     /// Caches which buckets with object lock have pinned which named keys. A pin lasts as long as its bucket.
     pinned: Mutex<HashSet<(BucketId, String)>>,
     last_report: Mutex<Option<MasterKeyReport>>,
     /// Whether most other nodes lack the master key too, as far as this node has asked them.
     pub is_missed_widely: AtomicBool,
+    /// Whether a member runs a release that cannot get the master key from Vault.
+    pub has_member_without_vault: AtomicBool,
     has_warned_of_unsigned: AtomicBool,
 }
 
@@ -72,10 +77,12 @@ impl EncryptionKeys {
             client,
             master_file,
             master_text: None,
+            vault: None,
             known: Mutex::default(),
             pinned: Mutex::default(),
             last_report: Mutex::default(),
             is_missed_widely: AtomicBool::new(false),
+            has_member_without_vault: AtomicBool::new(false),
             has_warned_of_unsigned: AtomicBool::new(false),
         }
     }
@@ -84,9 +91,18 @@ impl EncryptionKeys {
         Self { master_text, ..self }
     }
 
+    pub(crate) fn with_vault(self, settings: Option<VaultSettings>) -> Self {
+        let vault = settings.map(VaultKeys::new);
+        Self { vault, ..self }
+    }
+
     /// Whether this server gets a master key from outside the cluster.
     pub(crate) const fn is_given_master_key(&self) -> bool {
-        self.has_file() || self.master_text.is_some()
+        self.has_file() || self.has_vault() || self.master_text.is_some()
+    }
+
+    pub const fn has_vault(&self) -> bool {
+        self.vault.is_some()
     }
 
     pub const fn has_file(&self) -> bool {
@@ -97,22 +113,39 @@ impl EncryptionKeys {
     pub(crate) async fn newest(&self) -> BackendResult<(usize, SecretKey)> {
         let stored = match self.client.setting(CLUSTER_KEYS).await? {
             Some(stored) => stored,
-            None => self.add_key(None, self.given_keys()?.first(), false).await?.0,
+            // The box keeps this rarely used future from enlarging the future of every put.
+            None => Box::pin(self.add_first_key()).await?,
         };
-        let newest = self.with_keys(stored, |keys| keys.iter().copied().enumerate().next_back())?;
-        Ok(newest.ok_or(ReadFault::Damaged)?)
+        let newest = self.pick(stored, |keys| keys.iter().copied().enumerate().next_back());
+        Ok(newest.await?.ok_or(ReadFault::Damaged)?)
+    }
+
+    async fn add_first_key(&self) -> BackendResult<Arc<str>> {
+        let master = match &self.vault {
+            None => NewMasterKey::first_of(self.given_keys()?),
+            Some(_) if self.has_member_without_vault.load(Ordering::Relaxed) => {
+                let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
+                return Err(WriteError { state, fault }.into());
+            }
+            Some(vault) => vault.first_key().await?,
+        };
+        Ok(self.add_key(None, &master, false).await?.0)
     }
 
     pub(crate) async fn numbered(&self, number: usize) -> BackendResult<SecretKey> {
-        let find = |stored: Option<_>| {
-            stored.map_or(Ok(None), |stored| {
-                self.with_keys(stored, |keys| keys.get(number).copied())
-            })
+        let find = |stored: Option<Arc<str>>| async move {
+            match stored {
+                Some(stored) => self.pick(stored, move |keys| keys.get(number).copied()).await,
+                None => Ok(None),
+            }
         };
-        let key = match find(self.client.setting(CLUSTER_KEYS).await?)? {
+        let key = match find(self.client.setting(CLUSTER_KEYS).await?).await? {
             Some(key) => key,
             // Ask a majority for a missing cluster key, because another server may have learnt of it a moment sooner.
-            None => find(self.client.confirmed_setting(CLUSTER_KEYS).await?)?.ok_or(ReadFault::Damaged)?,
+            None => {
+                let confirmed = self.client.confirmed_setting(CLUSTER_KEYS).await?;
+                find(confirmed).await?.ok_or(ReadFault::Damaged)?
+            }
         };
         if key == GIVEN_UP {
             let lost = "This was encrypted under a master key that was lost and given up, so it can never be read. \
@@ -130,9 +163,13 @@ impl EncryptionKeys {
             let changed = "This server's --master-key-file has changed during the replacement. Try again.";
             return Err(ServiceUnavailable.because(changed).into());
         }
+        self.rewrap(&NewMasterKey::first_of(given), gives_up).await
+    }
+
+    pub(super) async fn rewrap(&self, master: &NewMasterKey, gives_up: bool) -> BackendResult<()> {
         let mut before = self.client.confirmed_setting(CLUSTER_KEYS).await?;
         let mut gives_up = gives_up;
-        while let (stored, false) = self.add_key(before, given.first(), gives_up).await? {
+        while let (stored, false) = self.add_key(before, master, gives_up).await? {
             // A concurrent change of the cluster keys has won. Retry, but do not give up its keys: they are not lost.
             (before, gives_up) = (Some(stored), false);
         }
@@ -144,6 +181,7 @@ impl EncryptionKeys {
         Ok(match self.client.setting(CLUSTER_KEYS).await? {
             None => "not in use yet",
             Some(stored) if stored.starts_with(FROM_FILE) => "given by --master-key-file",
+            Some(stored) if vault_label(&stored).is_some() => "wrapped by Vault",
             Some(_) => "stored on the cluster's own disks",
         })
     }
@@ -152,14 +190,25 @@ impl EncryptionKeys {
     pub async fn refresh(&self) -> BackendResult<()> {
         let stored = self.client.setting(CLUSTER_KEYS).await?;
         self.known.lock().last_read = stored;
+        self.await_vault().await;
         Ok(())
+    }
+
+    /// The setting of the cluster keys, as far as this server knows it without a request.
+    pub(super) fn stored(&self) -> Option<Arc<str>> {
+        let in_registry = self.client.registry().setting(CLUSTER_KEYS).cloned();
+        in_registry.or_else(|| self.known.lock().last_read.clone())
+    }
+
+    pub(super) fn forget_cluster_keys(&self) {
+        let mut known = self.known.lock();
+        (known.unwrapped, known.keys) = (Arc::default(), Vec::new());
     }
 
     /// Reports whether this server's master key file, as it is now, unwraps the cluster keys. They are then cached, and
     /// survive a loss of the file. Blocks if there is a file.
     pub fn report(&self) -> MasterKeyReport {
-        let in_registry = self.client.registry().setting(CLUSTER_KEYS).cloned();
-        let stored = in_registry.or_else(|| self.known.lock().last_read.clone());
+        let stored = self.stored();
         let wrapped = stored.as_ref().and_then(|stored| stored.strip_prefix(FROM_FILE));
         let opens = |master: &MasterKey| wrapped.is_some_and(|wrapped| master.opens(wrapped.trim()));
         let given = self.given_keys().ok();
@@ -176,6 +225,7 @@ impl EncryptionKeys {
             state,
             first: first.map(MasterKey::fingerprint),
             is_new: first.is_some_and(|first| !opens(first)),
+            vault: self.vault.as_ref().map(VaultKeys::report),
         };
         self.last_report.lock().insert(report).clone()
     }
@@ -190,7 +240,7 @@ impl EncryptionKeys {
     async fn add_key(
         &self,
         before: Option<Arc<str>>,
-        master: Option<&MasterKey>,
+        master: &NewMasterKey,
         gives_up: bool,
     ) -> BackendResult<(Arc<str>, bool)> {
         let mut keys = match &before {
@@ -213,11 +263,7 @@ impl EncryptionKeys {
                 .into());
         }
         keys.push(random_bytes());
-        let drawn = MasterKey(random_bytes());
-        let new: Arc<str> = match master {
-            Some(master) => format!("{FROM_FILE} {}", master.wrap(&keys)).into(),
-            None => format!("{} {}", hex(&drawn.0), drawn.wrap(&keys)).into(),
-        };
+        let new: Arc<str> = format!("{} {}", master.label, master.key.wrap(&keys)).into();
         let change = |stored: Option<&Arc<str>>| {
             if stored == before.as_ref() {
                 Some(new.clone())
@@ -244,15 +290,27 @@ impl EncryptionKeys {
         Ok(())
     }
 
+    /// Like [`Self::with_keys`], but waits for a master key that Vault has not been asked for yet.
+    async fn pick<T>(&self, stored: Arc<str>, pick: impl Fn(&[SecretKey]) -> T) -> BackendResult<T> {
+        let Some(vault) = self.vault.as_ref().filter(|_| vault_label(&stored).is_some()) else {
+            return self.with_keys(stored, pick);
+        };
+        if let Ok(picked) = self.with_keys(stored.clone(), &pick) {
+            return Ok(picked);
+        }
+        Box::pin(vault.await_check(vault_label(&stored))).await;
+        self.with_keys(stored, pick)
+    }
+
     fn with_keys<T>(&self, stored: Arc<str>, pick: impl FnOnce(&[SecretKey]) -> T) -> BackendResult<T> {
         let mut known = self.known.lock();
         if known.unwrapped != stored {
             known.last_read = Some(stored.clone());
             known.keys = self.open(&stored)?;
-            if !stored.starts_with(FROM_FILE) {
+            if !stored.starts_with(FROM_FILE) && vault_label(&stored).is_none() {
                 warn!(
                     "the master key lies on the same disks as the encrypted objects. Give every node and gateway \
-                     --master-key-file, and run `holdfast secret replace master-key`"
+                     --master-key-file or --master-key-vault, and run `holdfast secret replace master-key`"
                 );
             }
             known.unwrapped = stored;
@@ -262,6 +320,11 @@ impl EncryptionKeys {
 
     fn open(&self, stored: &str) -> BackendResult<Vec<SecretKey>> {
         let (master, wrapped) = stored.split_once(' ').ok_or(ReadFault::Damaged)?;
+        if let Some(label) = vault_label(stored) {
+            let unset = "Vault wraps the cluster's master key. The operator must give this server --master-key-vault.";
+            let vault = self.vault.as_ref().ok_or_else(|| ServiceUnavailable.because(unset))?;
+            return Ok(vault.unwrapped(label)?.open(wrapped).ok_or(ReadFault::Damaged)?);
+        }
         let masters = MasterKey::parse(master).map_or_else(|| self.given_keys(), |master| Ok(vec![master]))?;
         let missing = "This server lacks the cluster's master key. The operator must put it into --master-key-file, \
                        or give up a lost key by `holdfast secret give-up master-key`.";

@@ -11,12 +11,36 @@ use holdfast_s3::encoding::binary::{from_hex, hex};
 use holdfast_text::text_file;
 
 use super::keyring::FROM_FILE;
+use super::vault::vault_label;
 use super::{SecretKey, cipher, derive};
 
 /// The largest master key file that is read: room for 60 keys, also in UTF-16.
 const FILE_BYTES_MAX: u64 = 8192;
 
+#[derive(Clone)]
 pub struct MasterKey(pub(super) SecretKey);
+
+/// A master key that is about to wrap the cluster keys.
+#[derive(Clone)]
+pub(super) struct NewMasterKey {
+    /// The word in front of the wrapped keys, which tells a reader where to get the master key.
+    pub(super) label: String,
+    pub(super) key: MasterKey,
+}
+
+impl NewMasterKey {
+    /// The first of the keys from a file. Without any, a random key whose label is the key itself.
+    pub(super) fn first_of(given: Vec<MasterKey>) -> Self {
+        let (label, key) = match given.into_iter().next() {
+            Some(key) => (FROM_FILE.to_owned(), key),
+            None => {
+                let drawn = MasterKey(random_bytes());
+                (hex(&drawn.0), drawn)
+            }
+        };
+        Self { label, key }
+    }
+}
 
 #[derive(Debug, thiserror::Error)]
 pub enum MasterKeyError {
@@ -36,10 +60,13 @@ impl MasterKey {
             .ok_or_else(|| MasterKeyError::Malformed(path.to_owned()))
     }
 
-    /// The cluster keys as a master key from a file has wrapped them. `None` if the cluster needs no file.
+    /// The cluster keys as a master key from a file has wrapped them, or with Vault their whole setting. `None` if the
+    /// cluster stores the master key itself.
     #[must_use]
     pub fn wrapped_in(registry: &Registry) -> Option<&str> {
-        registry.setting(CLUSTER_KEYS)?.strip_prefix(FROM_FILE).map(str::trim)
+        let stored: &str = registry.setting(CLUSTER_KEYS)?;
+        let of_file = stored.strip_prefix(FROM_FILE).map(str::trim);
+        of_file.or_else(|| vault_label(stored).map(|_| stored))
     }
 
     /// Whether this master key can unwrap the given cluster keys.

@@ -1,6 +1,7 @@
 //! Encrypts bodies before they reach the cluster (decision 30). The core stores, copies and repairs sealed bytes,
 //! and needs no key for that. `master_key.rs` and `keyring.rs` keep the cluster's keys, `object_key.rs` derives the
-//! key of a body, `blocks.rs` seals it, and `key_report.rs` checks a replacement of the master key.
+//! key of a body, `blocks.rs` seals it, and `key_report.rs` checks a replacement of the master key. [`vault`] keeps that
+//! key in Vault.
 //!
 //! ```text
 //! master key ─ wraps ─► cluster keys ─► named key ─┬─► object key ─► key of a part ─► blocks
@@ -16,6 +17,7 @@ mod master_key;
 pub(crate) mod object_key;
 #[cfg(test)]
 mod tests;
+pub mod vault;
 
 pub use master_key::{MasterKey, MasterKeyError};
 

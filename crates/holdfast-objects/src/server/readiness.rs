@@ -82,7 +82,9 @@ impl NotReady {
             Self::DiskFull => "use another node; delete objects or give this node a larger disk",
             Self::DiskHangs | Self::DiskFailed => "use another node; check this node's disk and the kernel's log",
             Self::ClockOff => "use another node; run `timedatectl set-ntp true` on this one",
-            Self::NoMasterKey => "use another node; put the master key into this node's --master-key-file",
+            Self::NoMasterKey => {
+                "use another node; put the master key into this node's --master-key-file, or check its Vault"
+            }
             Self::NoNode { .. } => "use another gateway or a node; check this gateway's network to the nodes",
         }
     }

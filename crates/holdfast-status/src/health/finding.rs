@@ -1,6 +1,11 @@
 //! What can be wrong with a cluster, how much it matters, and what to do about it.
+//!
+//! Long on purpose: it consists of tables with a row for each kind, which are changed together.
 
 use holdfast_client::types::cluster::HealthVerdict;
+use holdfast_objects::encryption::vault::{
+    MASTER_KEY_FORGOTTEN, VAULT_REFUSED, VAULT_SEALED, VAULT_UNREACHABLE, VaultFault,
+};
 use holdfast_objects::features::audit::{AUDIT_DROPPED, AUDIT_FAILING};
 use holdfast_objects::features::events::{EVENT_QUEUE_FULL, EVENTS_WAITING};
 use holdfast_objects::features::imports::{IMPORT_OUTDATED, IMPORT_STALLED};
@@ -57,6 +62,7 @@ pub enum FindingKind {
     CertificateExpired,
     MasterKeyFileChanged,
     ChecksumsDiffer,
+    MasterKeyForgotten,
     DeletionRefused,
     NodeUnreachable,
     NodeDown,
@@ -69,6 +75,9 @@ pub enum FindingKind {
     EmptySlots,
     ClockOff,
     ClockJumped,
+    VaultRefused,
+    VaultSealed,
+    VaultUnreachable,
     EventQueueFull,
     Maintenance,
     Changing,
@@ -118,6 +127,7 @@ impl FindingKind {
         Self::CertificateExpired,
         Self::MasterKeyFileChanged,
         Self::ChecksumsDiffer,
+        Self::MasterKeyForgotten,
         Self::DeletionRefused,
         Self::NodeUnreachable,
         Self::NodeDown,
@@ -130,6 +140,9 @@ impl FindingKind {
         Self::EmptySlots,
         Self::ClockOff,
         Self::ClockJumped,
+        Self::VaultRefused,
+        Self::VaultSealed,
+        Self::VaultUnreachable,
         Self::EventQueueFull,
         Self::Maintenance,
         Self::Changing,
@@ -185,6 +198,10 @@ impl FindingKind {
             Self::CertificateExpired => "certificate_expired",
             Self::MasterKeyMissing => "master_key_missing",
             Self::MasterKeyFileChanged => "master_key_file_changed",
+            Self::MasterKeyForgotten => MASTER_KEY_FORGOTTEN,
+            Self::VaultRefused => VAULT_REFUSED,
+            Self::VaultSealed => VAULT_SEALED,
+            Self::VaultUnreachable => VAULT_UNREACHABLE,
             Self::NodeUnreachable => "node_unreachable",
             Self::NodeDown => "node_down",
             Self::DiskFailed => "disk_failed",
@@ -255,6 +272,10 @@ impl FindingKind {
             Self::CertificateExpired => "A certificate has expired.",
             Self::MasterKeyMissing => "The master key is missing.",
             Self::MasterKeyFileChanged => "A master key file is lost.",
+            Self::MasterKeyForgotten => "The master key was forgotten.",
+            Self::VaultRefused => "Vault refuses the master key.",
+            Self::VaultSealed => "Vault is sealed.",
+            Self::VaultUnreachable => "Vault cannot be reached.",
             Self::NodeUnreachable => "A node port is blocked.",
             Self::DiskFailed => "A disk cannot be used.",
             Self::DiskStalled => "A disk does not answer.",
@@ -330,6 +351,7 @@ impl FindingKind {
             | Self::Unavailable
             | Self::CertificateExpired
             | Self::MasterKeyMissing
+            | Self::MasterKeyForgotten
             | Self::WitnessFull
             | Self::MasterKeyFileChanged => HealthLevel::Alarm,
             Self::DiskUnused
@@ -352,6 +374,10 @@ impl FindingKind {
             | Self::CertificateExpired
             | Self::MasterKeyMissing
             | Self::MasterKeyFileChanged
+            | Self::MasterKeyForgotten
+            | Self::VaultRefused
+            | Self::VaultSealed
+            | Self::VaultUnreachable
             | Self::NodeUnreachable
             | Self::NodeDown
             | Self::DiskFailed
@@ -382,6 +408,10 @@ impl FindingKind {
             }
             Self::CertificateExpired => "clients refuse the TLS certificate",
             Self::MasterKeyFileChanged => "a server has the master key only in memory",
+            Self::MasterKeyForgotten => "Vault has refused for ten minutes, so a server has dropped its keys",
+            Self::VaultRefused => "[Vault](vault.md#when-vault-fails) rejects a server's token, or the transit key",
+            Self::VaultSealed => "Vault is sealed; servers that have the master key go on",
+            Self::VaultUnreachable => "a server cannot ask Vault; it goes on if it has the master key",
             Self::ChecksumsDiffer => "pieces of one chunk disagreed in the last hour; none is dropped",
             Self::DeletionRefused => "a deletion failed its safety check. The data were kept, and a drain may not end",
             Self::NodeUnreachable => "a node reaches others that [cannot connect back](sites.md#nat-and-firewalls)",
@@ -456,9 +486,12 @@ impl FindingKind {
                 "replace the certificate's files, which the process reads within 10 s"
             }
             Self::MasterKeyMissing => {
-                "put the key into --master-key-file there; if no server and no backup has it, see `holdfast secret \
-                 give-up --help`"
+                "put the key into --master-key-file there, or set --master-key-vault as on the others; if no server \
+                 and no backup has it, see `holdfast secret give-up --help`"
             }
+            Self::MasterKeyForgotten | Self::VaultRefused => VaultFault::Refused.advice(),
+            Self::VaultSealed => VaultFault::Sealed.advice(),
+            Self::VaultUnreachable => VaultFault::Unreachable.advice(),
             Self::MasterKeyFileChanged => {
                 "restart no server; restore the file, or put a new key into it on every server and run `holdfast \
                  secret replace master-key`"

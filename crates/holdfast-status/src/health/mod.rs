@@ -63,6 +63,7 @@ use holdfast_core::types::repair::RepairReport;
 use holdfast_objects::encryption::key_report::MasterKeyState;
 use holdfast_objects::features::backup::history::BackupHistory;
 use holdfast_objects::server::CertificateValidity;
+use holdfast_objects::server::conditions::RaisedCondition;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use holdfast_store::DiskBytes;
 
@@ -189,6 +190,7 @@ impl HealthSummary {
         view: &ClusterView,
         certificate: Option<CertificateValidity>,
         key: MasterKeyState,
+        conditions: &BTreeMap<String, RaisedCondition>,
         now_ms: u64,
     ) -> Self {
         let nodes = || view.members.iter().filter(|member| member.id != view.node);
@@ -196,7 +198,11 @@ impl HealthSummary {
         let reach = format!("This gateway reaches {reached} of {known} known nodes.");
         let expiry = certificate.and_then(|validity| members::certificate_finding("this gateway", validity, now_ms));
         let mut findings = Vec::from_iter(expiry);
-        findings.extend(master_key::master_key_finding(key, &["this gateway"]));
+        findings.extend(master_key::findings_of(&[master_key::KeyHolder {
+            name: "this gateway",
+            state: key,
+            conditions,
+        }]));
         if reached == 0 {
             findings.push(FindingKind::Unavailable.says(reach));
             return Self::new(findings, NodesText::HeadlineOnly("No node can be reached.".to_owned()));

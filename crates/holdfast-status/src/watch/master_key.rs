@@ -1,16 +1,18 @@
 //! Watches this server's master key: logs when it is lost or found, and decides whether that affects readiness.
 //!
 //! The file is polled, because the secret mounts of containers change without a reliable notification.
-//! A node without a file waits for changes of the registry instead.
+//! A node with neither a file nor a Vault waits for changes of the registry instead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_objects::encryption::key_report::{
     MasterKeyReport, MasterKeyState, MemberKey, is_better_served_elsewhere,
 };
 use holdfast_objects::server::{ClusterView, MemberStatus};
+use tokio::sync::watch::Receiver;
 use tracing::{error, info};
 
 use super::WatchState;
@@ -25,13 +27,24 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// Watches the master key until the task is dropped.
 pub(super) async fn run(state: Arc<WatchState>) {
-    let (keyring, node) = (&state.backend.keyring, state.backend.server.node());
-    let mut changes = node
+    let backend = &state.backend;
+    let changes = (backend.server.node())
         .filter(|node| node.running().is_some())
         .map(|node| node.registry_changes());
+    let vault = backend.keyring.watch_vault(&backend.conditions, changes.clone());
+    tokio::join!(vault, follow_state(&state, changes));
+}
+
+async fn follow_state(state: &WatchState, mut changes: Option<Receiver<()>>) {
+    let (keyring, node) = (&state.backend.keyring, state.backend.server.node());
     let (mut logged, mut read_at) = (MasterKeyState::Usable, None::<Instant>);
     let mut last = None;
     loop {
+        if keyring.has_vault() {
+            let is_older = state.backend.server.view().has_member_below(LEVEL_OF_0_5);
+            keyring.has_member_without_vault.store(is_older, Ordering::Relaxed);
+            keyring.await_vault().await;
+        }
         state.read_master_key_file().await;
         let mut report = keyring.last_report();
         // A changed key file makes a gateway refresh at once, as it may belong to a replacement that it has not seen.
@@ -52,7 +65,8 @@ pub(super) async fn run(state: Arc<WatchState>) {
             !is_better_served_elsewhere(&state.master_keys(&view, None))
         };
         keyring.is_missed_widely.store(is_missed_widely, Ordering::Relaxed);
-        let is_woken = match changes.as_mut().filter(|_| !keyring.has_file() && !is_missing) {
+        let is_polled = keyring.has_file() || keyring.has_vault() || is_missing;
+        let is_woken = match changes.as_mut().filter(|_| !is_polled) {
             Some(changes) => changes.changed().await.is_ok(),
             None => false,
         };
@@ -76,7 +90,7 @@ fn log(state: MasterKeyState) {
         MasterKeyState::Missing => error!(
             target: LOG_TARGET,
             "this server lacks the cluster's master key, so its requests for encrypted objects fail. Put the key \
-             into --master-key-file"
+             into --master-key-file, or check --master-key-vault"
         ),
     }
 }

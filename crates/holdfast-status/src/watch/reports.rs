@@ -140,6 +140,7 @@ impl WatchState {
                 view,
                 self.certificate(),
                 self.backend.keyring.last_report().state,
+                &self.backend.conditions.all(),
                 unix_ms(),
             );
         };

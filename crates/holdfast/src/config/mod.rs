@@ -17,6 +17,7 @@ mod secret_files;
 mod served_ports;
 mod settings;
 mod slips;
+mod vault;
 pub mod volume;
 mod worker;
 
@@ -31,6 +32,7 @@ use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::Seeds;
 use holdfast_node::runtime::JoinSecretFile;
 use holdfast_node::runtime::{GcSettings, RepairIntervals};
+use holdfast_objects::encryption::vault::VaultSettings;
 use holdfast_s3::website::WebsiteHosts;
 use holdfast_store::MetadataPlace;
 use serde::{Deserialize, Serialize};
@@ -108,6 +110,8 @@ pub struct ServerConfig {
     pub trusted_proxies: TrustedProxies,
     pub presigned_v2: bool,
     pub master_key_file: Option<PathBuf>,
+    /// The Vault that wraps the master key, if any.
+    pub vault: Option<VaultSettings>,
     pub lifecycle_day_ms: u64,
     pub usage_day_ms: u64,
     /// The admin token from the settings. `None` means the token that the cluster has generated.
@@ -264,6 +268,12 @@ pub fn load_for_client(args: ServerArgs, foreign: ForeignVariables) -> Result<Se
         root_secret_key: None,
         first_access_key: None,
         first_secret_key: None,
+        master_key_vault: None,
+        vault_token_file: None,
+        vault_key: None,
+        vault_mount: None,
+        vault_namespace: None,
+        vault_ca: None,
         ..merge_sources(args, &mut Vec::new(), foreign)?.0.without_bootstrap()
     })
 }

@@ -16,7 +16,7 @@ use holdfast_s3::model::names::check_bucket_name;
 use crate::config::bootstrap::{bootstrap_mode, check_reachable};
 use crate::config::data_list::data_directories;
 use crate::config::host_names::{base_domains, cors_origins, website_hosts};
-use crate::config::{LogFormat, NodeSettings, Provisioning, ServerConfig, metadata, slips, worker};
+use crate::config::{LogFormat, NodeSettings, Provisioning, ServerConfig, metadata, slips, vault, worker};
 
 /// The zone of a node whose settings name none.
 pub const DEFAULT_ZONE: &str = "default";
@@ -52,7 +52,7 @@ pub fn resolve(settings: NodeSettings) -> Result<ServerConfig, Failure> {
 
 /// Like [`resolve`], for a `--data` that has already been expanded to `directories`.
 pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
-    let warnings = slips::correct(&mut settings);
+    let mut warnings = slips::correct(&mut settings);
     let bind = settings.bind.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let s3_bind = settings.s3_bind.unwrap_or(SocketAddr::new(bind, S3_PORT));
     let rest_bind = settings.rest_bind.unwrap_or(SocketAddr::new(bind, REST_PORT));
@@ -113,6 +113,7 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
         trusted_proxies: trusted_proxies(&settings)?,
         presigned_v2: settings.presigned_v2 != Some(false),
         master_key_file: settings.master_key_file.clone(),
+        vault: vault::resolve(&settings, &mut warnings)?,
         lifecycle_day_ms: settings
             .unsafe_lifecycle_day_s
             .map_or(DAY_MS, |day_s| day_s.clamp(1, DAY_MS / 1_000) * 1_000),

@@ -3,7 +3,7 @@
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::secret_file;
 
-use crate::config::NodeSettings;
+use crate::config::{NodeSettings, vault};
 
 impl NodeSettings {
     /// Sets each secret from its `…_file` setting, and warns of files that other users can read. Call this only once,
@@ -28,11 +28,13 @@ impl NodeSettings {
                 "copy the file of another node, or make the first key with `openssl rand -hex 32`",
             ));
         }
+        vault::check_ca(&self)?;
         let read_later = [
             &self.token_file,
             &self.cluster_secret_file,
             &self.tls_key,
             &self.master_key_file,
+            &self.vault_token_file,
         ];
         warnings.extend(
             read_later

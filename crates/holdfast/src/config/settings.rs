@@ -299,6 +299,25 @@ pub struct NodeSettings {
     )]
     pub root_secret_key: Option<String>,
 
+    /// Address of Vault or OpenBao, whose transit engine wraps the master key of encrypted objects
+    #[arg(long, env = "HOLDFAST_MASTER_KEY_VAULT", value_name = "URL", help_heading = "Vault")]
+    pub master_key_vault: Option<String>,
+    /// File with the token for Vault. It is read again for each call
+    #[arg(long, env = "HOLDFAST_VAULT_TOKEN_FILE", value_name = "FILE", help_heading = "Vault")]
+    pub vault_token_file: Option<PathBuf>,
+    /// Name of the transit key [default: holdfast]
+    #[arg(long, env = "HOLDFAST_VAULT_KEY", value_name = "NAME", help_heading = "Vault")]
+    pub vault_key: Option<String>,
+    /// Path at which the transit engine is mounted [default: transit]
+    #[arg(long, env = "HOLDFAST_VAULT_MOUNT", value_name = "PATH", help_heading = "Vault")]
+    pub vault_mount: Option<String>,
+    /// Namespace of the transit engine [default: none]
+    #[arg(long, env = "HOLDFAST_VAULT_NAMESPACE", value_name = "NAME", help_heading = "Vault")]
+    pub vault_namespace: Option<String>,
+    /// Certificate of the authority that has signed Vault's, in PEM [default: those of the system]
+    #[arg(long, env = "HOLDFAST_VAULT_CA", value_name = "FILE", help_heading = "Vault")]
+    pub vault_ca: Option<PathBuf>,
+
     /// Bucket to create at the start, may be repeated
     ///
     /// A bucket that was deleted is not created again.
@@ -458,6 +477,9 @@ pub struct NodeSettings {
     /// For tests: how long a disk or its worker may hang. The launcher's other times shrink with it
     #[arg(long, env = "HOLDFAST_UNSAFE_DISK_TIMEOUT_S", value_name = "SECONDS", hide = true)]
     pub unsafe_disk_timeout_s: Option<u64>,
+    /// For tests: the time between two checks with Vault. The master key is forgotten after ten of them
+    #[arg(long, env = "HOLDFAST_UNSAFE_VAULT_MINUTE_MS", value_name = "MS", hide = true)]
+    pub unsafe_vault_minute_ms: Option<u64>,
 
     /// Format of log lines [default: plain on a terminal, json elsewhere]
     #[arg(long, env = "HOLDFAST_LOG_FORMAT", value_name = "FORMAT", help_heading = "Log")]
@@ -538,6 +560,13 @@ impl NodeSettings {
             unsafe_disk_timeout_s: self.unsafe_disk_timeout_s.or(other.unsafe_disk_timeout_s),
             disk_lost: self.disk_lost.or(other.disk_lost),
             master_key_file: self.master_key_file.or(other.master_key_file),
+            master_key_vault: self.master_key_vault.or(other.master_key_vault),
+            vault_token_file: self.vault_token_file.or(other.vault_token_file),
+            vault_key: self.vault_key.or(other.vault_key),
+            vault_mount: self.vault_mount.or(other.vault_mount),
+            vault_namespace: self.vault_namespace.or(other.vault_namespace),
+            vault_ca: self.vault_ca.or(other.vault_ca),
+            unsafe_vault_minute_ms: self.unsafe_vault_minute_ms.or(other.unsafe_vault_minute_ms),
             unsafe_lifecycle_day_s: self.unsafe_lifecycle_day_s.or(other.unsafe_lifecycle_day_s),
             unsafe_usage_day_s: self.unsafe_usage_day_s.or(other.unsafe_usage_day_s),
             dead_wait_s: self.dead_wait_s.or(other.dead_wait_s),

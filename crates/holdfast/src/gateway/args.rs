@@ -102,6 +102,7 @@ macro_rules! shared_settings {
 
 shared_settings! {
     values: s3_bind rest_bind region tls_cert tls_key secrets_without_tls presigned_v2 master_key_file
+        master_key_vault vault_token_file vault_key vault_mount vault_namespace vault_ca unsafe_vault_minute_ms
         admin_token_file connections_max body_memory send_timeout_s shutdown_delay_s log_format log;
     lists: base_domains cors_origins website_domains website_hosts trusted_proxies;
 }

@@ -43,6 +43,7 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
         found.warnings.extend(shared_drives::warnings(&directories, &verdicts));
     }
     found.try_metadata(config);
+    let mut member_data = None;
     let mut closed_ports = Vec::from_iter(try_tcp("S3", "--s3-bind", config.s3_bind));
     closed_ports.extend(try_tcp("REST", "--rest-bind", config.rest_bind));
     for (index, (directory, verdict)) in directories.iter().zip(&verdicts).enumerate() {
@@ -66,6 +67,7 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
                 found.warnings.extend(data_dir::foreign_warning(&worker.data));
                 found.try_identity(&worker);
                 found.errors.extend(master_key::check(&worker).err());
+                member_data = Some(worker.data);
             }
             DiskVerdict::New => {}
         }
@@ -84,6 +86,7 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
         found.warnings.push(warning);
     }
     client_runtime()?.block_on(found.try_cluster(config, !has_member));
+    client_runtime()?.block_on(master_key::try_vault(config, member_data.as_deref(), &mut found));
     check::report(found, "", json)
 }
 

@@ -280,7 +280,10 @@ fn check_keys(config: &ServerConfig, volumes: &VolumeSet) -> Result<(), Failure>
     };
     let mut member = config.clone();
     member.data = locate(&config.directories[index]);
-    master_key::check(&member).map_err(|_| {
+    master_key::check(&member).map_err(|failure| {
+        if master_key::was_in_vault(&member.data) {
+            return failure;
+        }
         Failure::usage(
             "MINIO_KMS_SECRET_KEY is not the key that protects the encrypted objects of this cluster",
             "set it to its former value. To replace the key, give the new and the former one with --master-key-file, and \

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use holdfast_objects::encryption::vault::VaultSettings;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::runtime::client_runtime;
@@ -20,6 +21,7 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
     let mut found = client_runtime()?.block_on(Preflight::run(config));
     // Only `--check` fails for a missing master key. A real start goes ahead, to serve the unencrypted buckets.
     found.errors.extend(master_key::check(config).err());
+    client_runtime()?.block_on(master_key::try_vault(config, Some(&config.data), &mut found));
     report(found, &place_of_data(&config.data), json)
 }
 
@@ -145,6 +147,7 @@ pub fn text(config: &ServerConfig) -> String {
     lines.extend(config.is_witness.then(|| ("witness", true.to_string())));
     lines.extend(config.first_buckets.iter().map(|name| ("first_bucket", name.clone())));
     lines.extend(config.first_key.iter().map(|key| ("first_access_key", key.id.clone())));
+    lines.extend(config.vault.iter().flat_map(vault_lines));
     if config.tls_auto {
         lines.push(("tls_auto", true.to_string()));
     } else if let Some(tls) = &config.tls {
@@ -168,6 +171,16 @@ pub fn text(config: &ServerConfig) -> String {
         .into_iter()
         .map(|(key, value)| format!("{key:16} {}\n", escape_control(&value)))
         .collect()
+}
+
+fn vault_lines(vault: &VaultSettings) -> Vec<(&'static str, String)> {
+    let mut lines = vec![
+        ("master_key_vault", vault.url.clone()),
+        ("vault_mount", vault.mount.clone()),
+        ("vault_key", vault.key.clone()),
+    ];
+    lines.extend(vault.namespace.clone().map(|name| ("vault_namespace", name)));
+    lines
 }
 
 #[cfg(test)]

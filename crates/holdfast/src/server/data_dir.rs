@@ -10,7 +10,7 @@
 //! DIR/admin-token     token for REST, for the operator (mode 0600)
 //! DIR/gateway-token   token with which gateways connect, for the operator (mode 0600)
 //! DIR/join-token      on a founder that waits for other nodes (mode 0600)
-//! DIR/wrapped-keys    the cluster keys under a master key from a file, for `--check`
+//! DIR/wrapped-keys    the cluster keys under a master key from a file or Vault, for `--check`
 //! ```
 
 use std::fs::{DirBuilder, File, OpenOptions};

@@ -111,6 +111,7 @@ pub fn api_config(
         presigned_v2: config.presigned_v2,
         master_key_file: config.master_key_file.clone(),
         master_key: config.provisioning.encryption_key.clone().map(|(_, key)| key),
+        vault: config.vault.clone(),
         lifecycle_day_ms: config.lifecycle_day_ms,
         usage_day_ms: config.usage_day_ms,
         root_key_id: Some(root_key_id),

@@ -26,7 +26,7 @@ const CONSEQUENCES = {
   "token-key": ENDS_SESSIONS,
   "cluster-secret": ENDS_SESSIONS,
   "certificates": "Backups of the nodes' identities become useless, so make new ones.",
-  "master-key": "Objects stay readable. If the key is in a file, first put the new one into that file on every node.",
+  "master-key": "Objects stay readable. If the key is in a file, first put the new one into that file on every node. Nodes that have a Vault wrap the new key there.",
 };
 
 /** @type {(signal: AbortSignal) => Promise<HTMLElement>} */

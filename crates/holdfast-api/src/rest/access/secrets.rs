@@ -9,7 +9,7 @@ use holdfast_client::types::status::Success;
 use holdfast_objects::access::authentication::revocation;
 use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_objects::admin::secrets::{self, SecretChange};
-use holdfast_objects::encryption::key_report::KeyReplacement;
+use holdfast_objects::encryption::key_report::{KeyReplacement, MemberKeys};
 use holdfast_s3::admin::secret_names::ROOT_KEY;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -18,6 +18,7 @@ use crate::http::document;
 use crate::json::{SortedJson, time};
 use crate::problem::ApiResult;
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchKey, NotThisNode, ReadFaults, WriteFaults};
+use crate::rest::query::Query;
 use crate::rest::{App, By};
 
 /// The secret in a path.
@@ -27,6 +28,15 @@ pub(crate) struct SecretPath {
     /// A name from the list of secrets, or the id of an access key
     #[param(example = "share-links")]
     name: String,
+}
+
+/// Where a new master key comes from.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ReplaceSecretQuery {
+    /// For `master-key`: take the new key from the nodes' key files, although they have a Vault
+    #[serde(default)]
+    to_file: bool,
 }
 
 /// List secrets
@@ -72,7 +82,8 @@ pub(crate) async fn authority(State(app): App, caller: By) -> ApiResult<SortedJs
 /// Takes some seconds. Every node and gateway then refuses the old value, and the sessions, grants
 /// and links that were made with it. Needs an operator.
 #[utoipa::path(
-    post, path = "/v1/secrets/{name}/replace", operation_id = "replace_secret", tag = "keys", params(SecretPath),
+    post, path = "/v1/secrets/{name}/replace", operation_id = "replace_secret", tag = "keys",
+    params(SecretPath, ReplaceSecretQuery),
     request_body(content = Option<NewSecret>),
     responses(
         (status = 200, description = "Replaced", body = SecretReplaced),
@@ -83,6 +94,7 @@ pub(crate) async fn replace(
     app: App,
     caller: By,
     Path(SecretPath { name }): Path<SecretPath>,
+    Query(query): Query<ReplaceSecretQuery>,
     body: Body,
 ) -> ApiResult<SortedJson<SecretReplaced>> {
     let operator = caller.require_operator()?;
@@ -105,11 +117,15 @@ pub(crate) async fn replace(
         of_master_key: KeyReplacement {
             gives_up: new.give_up == Some(true),
             skips_down: new.skip_down == Some(true),
+            to_file: query.to_file,
         },
     };
     let (name, watch) = (change.name.clone(), Arc::clone(app.watch.state()));
-    let reports = async move { watch.fresh_master_keys().await };
-    let replaced = secrets::replace(&app.backend, operator, change, by, Box::pin(reports)).await?;
+    let reports: MemberKeys = Box::new(move || {
+        let watch = Arc::clone(&watch);
+        Box::pin(async move { watch.fresh_master_keys().await })
+    });
+    let replaced = secrets::replace(&app.backend, operator, change, by, reports).await?;
     Ok(SortedJson(SecretReplaced {
         status: Success::Success,
         access_key_id: if name == ROOT_KEY {

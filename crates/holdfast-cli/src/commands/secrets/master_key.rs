@@ -1,12 +1,31 @@
-//! What commands say about a master key that is missing or lost.
+//! Replaces the master key, and says what to do about one that is missing or lost.
 
 use holdfast_client::rest::RestClient;
+use holdfast_client::types::secrets::NewSecret;
 use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::print::{Printer, note};
 
 pub const MASTER_KEY: &str = "master-key";
 /// The most buckets that the warning about a lost master key names. The rest are only counted.
 const BUCKETS_NAMED_MAX: usize = 20;
+
+/// Replaces the master key, and says where the new one is kept, because the nodes' settings decide that.
+pub async fn replace(rest: &RestClient, new: &NewSecret, to_file: bool, out: &mut Printer) -> Result<(), Failure> {
+    let answer = if to_file {
+        rest.move_master_key_to_file(new).await?
+    } else {
+        rest.replace_secret(MASTER_KEY, new).await?
+    };
+    if out.is_json() {
+        return out.line("", || answer.into_json());
+    }
+    note(format!("Replaced {MASTER_KEY}."));
+    if let Ok(keys) = rest.encryption_keys().await {
+        note(format!("It is now {}.", keys.master_key));
+    }
+    Ok(())
+}
 
 /// Explains what giving up the master key loses, and asks for confirmation.
 pub async fn confirm_loss(rest: &RestClient) -> Result<(), Failure> {

@@ -46,6 +46,9 @@ pub enum SecretCommand {
         /// For master-key: leave out the nodes that are down. Give them the new key before they start
         #[arg(long)]
         skip_down: bool,
+        /// For master-key: take the new key from --master-key-file, although the nodes have --master-key-vault
+        #[arg(long)]
+        to_file: bool,
         /// For certificates: do not ask before a second replacement
         #[arg(short, long)]
         yes: bool,
@@ -55,8 +58,8 @@ pub enum SecretCommand {
     /// Give up a lost master key, so that encryption works again. Its objects can never be read
     ///
     /// First put the same new key on the first line of --master-key-file on every node and gateway, and
-    /// keep the other lines. The command refuses while a node can still decrypt: `holdfast secret replace
-    /// master-key` then loses nothing.
+    /// keep the other lines. With Vault, create the transit key again instead. The command refuses while a
+    /// node can still decrypt: `holdfast secret replace master-key` then loses nothing.
     GiveUp {
         /// The secret that is lost
         #[arg(value_parser = [MASTER_KEY])]
@@ -98,6 +101,7 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
             value,
             keep_old_s,
             skip_down,
+            to_file,
             yes,
             rest,
         } => {
@@ -108,10 +112,20 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
                 give_up: None,
                 skip_down: skip_down.then_some(true),
             };
+            if to_file && name != MASTER_KEY {
+                return Err(Failure::usage(
+                    "only master-key can move to a file",
+                    "leave --to-file out",
+                ));
+            }
             if name == CERTIFICATES && !yes {
                 client_files::confirm_lock_out(&rest, &rest.client()?).await?;
             }
-            replace(&rest, &name, new, &mut out).await?;
+            if name == MASTER_KEY {
+                master_key::replace(&rest.client()?, &new, to_file, &mut out).await?;
+            } else {
+                replace(&rest, &name, new, &mut out).await?;
+            }
         }
         SecretCommand::GiveUp {
             name,

@@ -122,6 +122,12 @@ impl RestClient {
             .await
     }
 
+    /// Replaces the master key by the first key in the nodes' key files, although they have a Vault.
+    pub async fn move_master_key_to_file(&self, new: &NewSecret) -> Result<RestAnswer<SecretReplaced>, Error> {
+        let call = Call::new(Method::POST, &["secrets", "master-key", "replace"]);
+        self.ask(call.query(&[("to_file", "true")]).json(new)).await
+    }
+
     pub async fn encryption_keys(&self) -> Result<RestAnswer<EncryptionKeyList>, Error> {
         self.ask(Call::new(Method::GET, &["encryption-keys"])).await
     }

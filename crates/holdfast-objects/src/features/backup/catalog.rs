@@ -13,6 +13,7 @@ use crate::backend::cluster_defaults::DEFAULTS_SETTING;
 use crate::backend::oidc::providers;
 use crate::buckets::ownership::DEFAULT_OWNERSHIP_SETTING;
 use crate::encryption::keyring::DEFAULT_KEY_SIGNED_ONLY;
+use crate::encryption::vault::STAGED_KEY;
 use crate::features::audit::setting::AUDIT_SETTING;
 use crate::features::events::rules::AWS_FORM_SETTING;
 use crate::features::events::webhooks::WEBHOOKS_SETTING;
@@ -41,6 +42,7 @@ const KEPT: &[&str] = &[
 
 const LEFT_OUT: &[&str] = &[
     // A backup leaves out the cluster's own secrets, on which its sessions and share links depend.
+    STAGED_KEY,
     "encryption/cluster-keys",
     "replaced/",
     "secret/admin-token",

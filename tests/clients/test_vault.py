@@ -1,0 +1,401 @@
+"""The master key in a real Vault, set up and operated by the commands of docs/operate/vault.md."""
+
+import json
+import os
+import subprocess
+import time
+from contextlib import suppress
+
+import pytest
+from botocore.exceptions import ClientError
+
+from fixtures.cluster import until
+from fixtures.pieces import pieces_in
+from fixtures.site import HTTP, wait_for_status
+from fixtures.vault import PAGE, running_vault
+
+# With this minute, a server forgets the key after five seconds of refusals.
+MINUTE_MS = 500
+FORGET_S = 10 * MINUTE_MS / 1000
+BODY = os.urandom(100_000)
+KEY_FINDINGS = ("vault_", "master_key_")
+
+
+def soak(test):
+    return pytest.mark.soak(pytest.mark.needs("openssl")(test))
+
+
+@pytest.fixture
+def empty_vault(work):
+    with running_vault(work.parent / "vault") as vault:
+        yield vault
+    # No server has logged a token.
+    logs = "".join(path.read_text(errors="replace") for path in work.parent.rglob("*.log") if vault.directory not in path.parents)
+    assert logs and not any(token in logs for token in vault.tokens)
+
+
+@pytest.fixture
+def vault(empty_vault):
+    empty_vault.run(PAGE["The transit engine"][0])
+    empty_vault.new_token()
+    return empty_vault
+
+
+def quick(vault):
+    return vault.settings(unsafe_vault_minute_ms=MINUTE_MS)
+
+
+def as_flags(settings):
+    return [f"--{name.replace('_', '-')}={value}" for name, value in settings.items()]
+
+
+def as_lines(settings):
+    return [f"{name} = {json.dumps(value)}" for name, value in settings.items()]
+
+
+def key_file(work, name):
+    path = work / name
+    path.touch(0o600)
+    path.write_text(os.urandom(32).hex())
+    return {"master_key_file": str(path)}
+
+
+def restart(site, settings, *nodes):
+    """Restarts nodes of `holdfast dev` with other settings, one at a time."""
+    path = site.cluster.data / "dev.json"
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"settings": as_lines(settings)}))
+    for node in nodes or site.living():
+        site.kill(node)
+        site.holdfast("dev", "start-node", str(site.dead.pop()), "--data", site.cluster.data)
+    until(lambda: not site.rest("GET", "/v1/cluster")["down"])
+
+
+def fill(site):
+    s3 = site.s3()
+    for bucket in ("plain", "secret"):
+        s3.create_bucket(Bucket=bucket)
+    site.holdfast("bucket", "set", "secret", "--encrypt")
+    for bucket in ("plain", "secret"):
+        s3.put_object(Bucket=bucket, Key="first", Body=BODY)
+
+
+def assert_served(site, *endpoints, bucket="secret"):
+    for s3 in map(site.s3, endpoints or site.cluster.s3_endpoints):
+        answer = s3.put_object(Bucket=bucket, Key="later", Body=BODY)
+        assert ("ServerSideEncryption" in answer) == (bucket == "secret")
+        assert all(s3.get_object(Bucket=bucket, Key=key)["Body"].read() == BODY for key in ("first", "later"))
+
+
+def assert_only_plain_is_served(site, *endpoints):
+    assert_served(site, *endpoints, bucket="plain")
+    for s3 in map(site.s3, endpoints or site.cluster.s3_endpoints):
+        for request in (s3.get_object, s3.put_object):
+            with pytest.raises(ClientError, match=r"ServiceUnavailable.*Vault"):
+                request(Bucket="secret", Key="first")
+
+
+def wait_for_findings(site, *kinds, on=()):
+    """Waits until the findings about the master key are exactly these, and each names all of `on`. Returns them."""
+
+    def found():
+        return {kind: finding for kind, finding in site.findings().items() if kind.startswith(KEY_FINDINGS)}
+
+    def is_reached(found):
+        return found.keys() == set(kinds) and all(name in one["message"] for one in found.values() for name in on)
+
+    return wait_for_status(found, is_reached)
+
+
+def assert_served_beyond_forgetting(site):
+    end = time.monotonic() + 1.5 * FORGET_S
+    while time.monotonic() < end:
+        assert_served(site)
+
+
+def refusal(site, *arguments):
+    done = site.holdfast(*arguments, check=False)
+    assert done.returncode != 0
+    return done.stderr
+
+
+def failed_check(site, settings):
+    return refusal(site, "server", "--check", "--data", site.cluster.data / "node-0/data", *as_flags(settings))
+
+
+def is_ready(rest):
+    with suppress(OSError), HTTP.open(f"{rest}/health/ready", timeout=5):
+        return True
+    return False
+
+
+def place(site):
+    return site.rest("GET", "/v1/encryption-keys")["master_key"]
+
+
+def test_bad_settings_name_their_cause(binary, work):
+    (work / "empty").touch()
+    usable = {"master_key_vault": "https://127.0.0.1:1", "vault_token_file": "token"}
+    for settings, cause in [
+        ({"master_key_vault": "https://127.0.0.1:1"}, "needs --vault-token-file"),
+        ({"vault_token_file": "token"}, "--vault-token-file has no effect without --master-key-vault"),
+        (usable | {"master_key_vault": "127.0.0.1:1"}, "begins with https://"),
+        (usable | {"master_key_vault": "https://me:hidden@127.0.0.1:1"}, "has a user or a password"),
+        (usable | {"master_key_vault": "https://127.0.0.1:1/v1/transit"}, "has a path of Vault's API"),
+        (usable | {"vault_key": "transit/holdfast"}, "is a path"),
+        (usable | {"vault_mount": "../sys"}, "is no name in Vault"),
+        (usable | {"vault_ca": "absent"}, "--vault-ca cannot be used: No such file"),
+        (usable | {"vault_ca": "empty"}, "holds no certificate"),
+        (usable | {"vault_ca": "empty", "master_key_vault": "http://127.0.0.1:1"}, "--vault-ca has no effect"),
+    ]:
+        for command in (["server", "--check"], ["gateway", "--via=127.0.0.1:1", "--token=none"]):
+            done = subprocess.run([binary, *command, *as_flags(settings)], cwd=work, env={}, capture_output=True, text=True, timeout=60)
+            assert done.returncode == 2 and cause in done.stderr and "hidden" not in done.stdout + done.stderr, (settings, done)
+
+
+@soak
+def test_the_agent_gives_a_key_file(empty_vault, new_site):
+    commands, template = PAGE["A key file from the agent"]
+    empty_vault.call("POST", "sys/mounts/secret", type="kv", options={"version": "2"})
+    empty_vault.wait_for(lambda: empty_vault.answers("secret/config"))
+    empty_vault.run(commands)
+    path = empty_vault.directory / "master-key"
+    with empty_vault.agent(template=template) as wait_for:
+        wait_for(path.exists)
+        site = new_site(settings=as_lines({"master_key_file": str(path)}))
+        fill(site)
+        assert_served(site)
+        assert place(site) == "given by --master-key-file"
+
+
+@soak
+def test_the_agent_gives_the_token_and_requests_make_no_calls(vault, new_site):
+    vault.token_file.unlink()
+    audit = vault.directory / "audit"
+    vault.call("PUT", "sys/audit/file", type="file", options={"file_path": str(audit)})
+    with vault.agent(sink=PAGE["The transit engine"][1]) as wait_for:
+        wait_for(vault.token_file.exists)
+        vault.tokens.append(vault.token_file.read_text())
+        site = new_site(nodes=3, settings=as_lines(vault.settings()))
+        with site.gateway(flags=as_flags(vault.settings())) as gateway:
+            # The gateway is the first to encrypt.
+            site.s3(gateway).create_bucket(Bucket="early")
+            site.s3(gateway).put_object(Bucket="early", Key="k", Body=BODY, ServerSideEncryption="AES256")
+            fill(site)
+            assert_served(site, gateway, *site.cluster.s3_endpoints)
+            assert place(site) == "wrapped by Vault"
+
+            def calls():
+                lines = audit.read_text().splitlines()
+                return sum('"type":"request"' in line and '"path":"transit/' in line for line in lines)
+
+            before, began = calls(), time.monotonic()
+            for _ in range(10):
+                assert_served(site, gateway, *site.cluster.s3_endpoints)
+            # Each of the four processes checks at most every 54 seconds.
+            assert before > 0 and calls() - before <= 4 * (1 + (time.monotonic() - began) // 54)
+
+
+@soak
+def test_the_disks_of_a_machine_outlast_outages_and_start_without_vault(vault, new_machine, work):
+    machine, disks = new_machine(), [work / f"d{number}" for number in (1, 2, 3)]
+    flags, names = ["--allow-shared-disk", *as_flags(quick(vault))], ["a-d1", "a-d2", "a-d3"]
+    machine.start(disks, *flags)
+    fill(machine)
+    vault.kill()
+    found = wait_for_findings(machine, "vault_unreachable", on=names)
+    wait_for_status(lambda: machine.findings()["vault_unreachable"]["message"], lambda message: "Connection refused" in message)
+    assert "restart no server" in found["vault_unreachable"]["what_to_do"]
+    assert_served_beyond_forgetting(machine)
+    vault.start()
+    wait_for_findings(machine, "vault_sealed", on=names)
+    assert machine.metrics()['holdfast_health_finding{kind="vault_sealed"}'] == 1
+    assert "unseal Vault" in machine.holdfast("cluster", "status", check=False).stdout.replace("Unseal", "unseal")
+    assert "Vault is sealed" in refusal(machine, "secret", "replace", "master-key")
+    assert_served_beyond_forgetting(machine)
+
+    # A power cut leaves Vault sealed, and its agent without a token.
+    machine.power_off()
+    vault.token_file.rename(work / "token")
+    machine.start(disks, *flags)
+    found = wait_for_findings(machine, "master_key_missing", "vault_unreachable", on=names)
+    assert "--vault-token-file cannot be read" in found["vault_unreachable"]["message"]
+    (work / "token").rename(vault.token_file)
+    found = wait_for_findings(machine, "master_key_missing", "vault_sealed", on=names)
+    wait_for_status(lambda: machine.findings()["master_key_missing"]["what_to_do"], lambda advice: "unseal" in advice)
+    assert_only_plain_is_served(machine)
+    assert "Vault is sealed" in refusal(machine, "secret", "give-up", "master-key", "--yes")
+    vault.unseal()
+    wait_for_findings(machine)
+    assert_served(machine)
+
+
+@soak
+def test_a_node_heals_encrypted_objects_without_vault(vault, new_site):
+    site = new_site(nodes=3, settings=as_lines(quick(vault) | {"compare_every_s": 1}))
+    fill(site)
+    site.kill(2)
+    site.s3().put_object(Bucket="secret", Key="missed", Body=BODY)
+    vault.kill()
+    # The command returns only once the node is ready.
+    with site.in_background("dev", "start-node", str(site.dead.pop()), "--data", site.cluster.data) as starting:
+        until(lambda: any(piece.key == "missed" for piece in pieces_in(site.cluster.data / "node-2")), 120)
+        wait_for_findings(site, "master_key_missing", "vault_unreachable", on=["node-2"])
+        assert_only_plain_is_served(site, site.cluster.s3_endpoints[2])
+        assert list(map(is_ready, site.cluster.rest_endpoints)) == [True, True, False]
+        vault.start()
+        vault.unseal()
+        assert starting.wait(60) == 0
+    assert_served(site)
+
+
+@soak
+def test_an_expired_token_costs_the_key_until_it_is_renewed(vault, new_site):
+    site = new_site(nodes=3, settings=as_lines(quick(vault)))
+    fill(site)
+    with site.gateway(flags=as_flags(quick(vault))) as gateway:
+        endpoints = [gateway, *site.cluster.s3_endpoints]
+        assert_served(site, *endpoints)
+        began = time.monotonic()
+        vault.new_token(ttl="1s")
+        until(lambda: "master_key_forgotten" in site.findings())
+        assert time.monotonic() - began >= FORGET_S
+        found = wait_for_findings(site, "master_key_forgotten", "vault_refused", on=["node-0", "node-1", "node-2"])
+        assert "permission denied" in found["vault_refused"]["message"]
+        assert "--vault-token-file" in found["master_key_forgotten"]["what_to_do"]
+        assert vault.tokens[-1] not in json.dumps(found)
+
+        def gateway_shows(value):
+            port = int(gateway.rpartition(":")[2]) + 1
+            with HTTP.open(f"http://127.0.0.1:{port}/metrics", timeout=20) as page:
+                return f'kind="master_key_forgotten"}} {value}' in page.read().decode()
+
+        until(lambda: gateway_shows(1))
+        assert_only_plain_is_served(site, *endpoints)
+        # Load balancers keep the nodes, since none is better off.
+        until(lambda: all(map(is_ready, site.cluster.rest_endpoints)))
+        assert "permission denied" in failed_check(site, vault.settings())
+        vault.new_token()
+        wait_for_findings(site)
+        until(lambda: gateway_shows(0))
+        assert_served(site, *endpoints)
+
+
+@soak
+def test_a_rotated_key_goes_on_and_a_deleted_one_can_be_replaced_or_given_up(vault, new_site):
+    settings = vault.settings()
+    site = new_site(settings=as_lines(settings))
+    fill(site)
+    vault.call("POST", "transit/keys/holdfast/rotate")
+    restart(site, settings)
+    assert_served(site)
+    vault.run(PAGE["Rotate the transit key"][0], site)
+    assert vault.call("GET", "transit/keys/holdfast")["data"]["min_decryption_version"] == 3
+    restart(site, settings)
+    assert_served(site)
+
+    def lose_transit_key():
+        vault.call("POST", "transit/keys/holdfast/config", deletion_allowed=True)
+        vault.call("DELETE", "transit/keys/holdfast")
+        vault.call("POST", "transit/keys/holdfast")
+
+    lose_transit_key()
+    assert "not lost" in refusal(site, "secret", "give-up", "master-key", "--yes")
+    site.holdfast("secret", "replace", "master-key")
+    restart(site, settings)
+    assert_served(site)
+
+    lose_transit_key()
+    restart(site, settings)
+    wait_for_findings(site, "master_key_missing", "vault_refused")
+    site.holdfast("secret", "give-up", "master-key", "--yes")
+    wait_for_findings(site)
+    with pytest.raises(ClientError, match="given up"):
+        site.s3().get_object(Bucket="secret", Key="first")
+    site.s3().put_object(Bucket="secret", Key="first", Body=BODY)
+    assert_served(site)
+
+
+@soak
+def test_the_key_moves_from_a_file_and_back(vault, new_site, work):
+    old, new, in_vault = key_file(work, "old"), key_file(work, "new"), vault.settings()
+    site = new_site(nodes=3, settings=as_lines(old))
+    fill(site)
+    restart(site, old | in_vault, 0, 1)
+    assert "node-2 has no --master-key-vault" in refusal(site, "secret", "replace", "master-key")
+    # This node can wrap and unwrap, but with another key in another engine.
+    vault.call("POST", "sys/mounts/team/other", type="transit")
+    vault.call("POST", "team/other/keys/second")
+    (work / "root-token").write_text(vault.root_token)
+    restart(site, old | vault.settings(vault_mount="team/other", vault_key="second", vault_token_file=str(work / "root-token")), 2)
+    wait_for_findings(site)
+    assert "node-2 cannot unwrap it through Vault" in refusal(site, "secret", "replace", "master-key")
+    assert place(site) == "given by --master-key-file"
+    assert_served(site)
+
+    restart(site, old | in_vault, 2)
+    with site.gateway(flags=as_flags(old | in_vault)) as gateway:
+        assert_served(site, gateway)
+        assert "It is now wrapped by Vault." in vault.run(PAGE["Move the key into Vault"][0], site)
+        assert_served(site, gateway, *site.cluster.s3_endpoints)
+    restart(site, in_vault)
+    assert_served(site)
+    assert "--master-key-vault is not set" in failed_check(site, old)
+    assert "no readable --master-key-file" in refusal(site, "secret", "replace", "master-key", "--to-file")
+
+    restart(site, new | in_vault)
+    assert "It is now given by --master-key-file." in vault.run(PAGE["Move the key back to a file"][0], site)
+    vault.kill()
+    restart(site, new)
+    wait_for_findings(site)
+    assert_served(site)
+
+
+@soak
+def test_an_untrusted_certificate_is_named(vault, new_site):
+    settings = quick(vault) | {"master_key_vault": vault.url.replace("127.0.0.1", "localhost")}
+    site = new_site(settings=as_lines(settings))
+    assert "certificate" in wait_for_findings(site, "vault_unreachable")["vault_unreachable"]["message"]
+    site.s3().create_bucket(Bucket="secret")
+    # The first key must not fall back to the cluster's disks.
+    assert "Vault" in refusal(site, "bucket", "set", "secret", "--encrypt")
+    assert place(site) == "not in use yet"
+
+
+@soak
+def test_a_backup_is_restored_without_vault(vault, new_site, work):
+    site, other = new_site(settings=as_lines(vault.settings())), new_site()
+    fill(site)
+    site.holdfast("encryption-key", "create", "named")
+    site.s3().put_object(Bucket="secret", Key="named", Body=BODY, ServerSideEncryption="aws:kms", SSEKMSKeyId="named")
+    site.holdfast("backup", "key", "backup-key")
+    site.holdfast("backup", "create", work / "archive", "--key-file", "backup-key")
+    vault.kill()
+    site.stop()
+    other.holdfast("restore", work / "archive", "--key-file", "backup-key", "--yes")
+    assert_served(other)
+    assert other.s3().get_object(Bucket="secret", Key="named")["Body"].read() == BODY
+    assert place(other) == "stored on the cluster's own disks"
+
+
+@soak
+def test_the_move_waits_for_the_upgrade(vault, new_machine, old_binary, binary, work):
+    machines = [new_machine(host) for host in "abc"]
+    (work / "secret").write_text(os.urandom(32).hex())
+    flags = ["--cluster-of=3", f"--join={machines[0].node_address}", f"--cluster-secret-file={work / 'secret'}"]
+    flags += as_flags(key_file(work, "key"))
+    for machine in machines:
+        machine.binary = old_binary
+        machine.launch([work / machine.host], *flags)
+    for machine in machines:
+        machine.wait_for_members(3)
+    fill(machines[0])
+    for machine in machines:
+        machine.stop()
+        machine.binary = binary
+        machine.start([work / machine.host], *flags, *as_flags(vault.settings()), members_up=3)
+        if machine is not machines[-1]:
+            assert "older release" in refusal(machine, "secret", "replace", "master-key")
+            assert_served(machines[-1])
+    machines[-1].wait_for(lambda: machines[-1].holdfast("secret", "replace", "master-key", check=False), lambda done: done.returncode == 0)
+    assert_served(machines[0], *(machine.cluster.s3_endpoints[0] for machine in machines))
+    assert place(machines[0]) == "wrapped by Vault"
