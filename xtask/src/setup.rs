@@ -99,6 +99,11 @@ const SOAK_TOOLS: &[Tool] = &[
         package: "fuse3",
     },
     Tool {
+        program: "nats-server",
+        probe: &["--version"],
+        package: "nats-server",
+    },
+    Tool {
         program: "jq",
         probe: &["--version"],
         package: "jq",

@@ -43,5 +43,5 @@ pub use running::{WriteWatch, last_write};
 pub use store::VolumeStore;
 pub use stored_config::{StoredConfig, UnsupportedSetting};
 pub use survey::{BucketSurvey, FlawList};
-pub use unsupported::{is_on, target_suffix, unclear_switches, unsupported_variables};
+pub use unsupported::{is_off, is_on, target_suffix, unclear_switches, unsupported_variables};
 pub use volume::{MinioVolume, VolumeError};

@@ -7,25 +7,25 @@ use std::collections::BTreeMap;
 
 const ON_WORDS: [&str; 7] = ["on", "true", "t", "yes", "1", "enable", "enabled"];
 const OFF_WORDS: [&str; 7] = ["off", "false", "f", "no", "0", "disable", "disabled"];
-const WEBHOOK_SWITCH: &str = "MINIO_NOTIFY_WEBHOOK_ENABLE";
+const SUPPORTED_SWITCHES: [&str; 2] = ["MINIO_NOTIFY_WEBHOOK_ENABLE", "MINIO_NOTIFY_NATS_ENABLE"];
 
 const SIGN_IN: &str = "sign in by OpenID Connect: see `holdfast oidc --help`";
 const POLICIES: &str = "give each key a policy: see `holdfast key rights --help`";
 const KEYS: &str = "give the master key as MINIO_KMS_SECRET_KEY or --master-key-file";
-const EVENTS: &str = "have the events sent to a webhook: set MINIO_NOTIFY_WEBHOOK_ENDPOINT";
+const EVENTS: &str =
+    "have the events sent to a webhook or to NATS: set MINIO_NOTIFY_WEBHOOK_ENDPOINT or MINIO_NOTIFY_NATS_ADDRESS";
 const AUDIT: &str = "set up the audit log with `holdfast audit`";
 const CLUSTER: &str = "connect several machines with `holdfast server --cluster-of N --join HOST`";
 
 /// MinIO's on/off variables that Holdfast cannot honour when they are on, each with advice. MinIO appends `_ID` for a
 /// second target of a kind.
-const SWITCHES: [(&str, &str); 16] = [
+const SWITCHES: [(&str, &str); 15] = [
     ("MINIO_IDENTITY_TLS_ENABLE", SIGN_IN),
     ("MINIO_NOTIFY_AMQP_ENABLE", EVENTS),
     ("MINIO_NOTIFY_ELASTICSEARCH_ENABLE", EVENTS),
     ("MINIO_NOTIFY_KAFKA_ENABLE", EVENTS),
     ("MINIO_NOTIFY_MQTT_ENABLE", EVENTS),
     ("MINIO_NOTIFY_MYSQL_ENABLE", EVENTS),
-    ("MINIO_NOTIFY_NATS_ENABLE", EVENTS),
     ("MINIO_NOTIFY_NSQ_ENABLE", EVENTS),
     ("MINIO_NOTIFY_POSTGRES_ENABLE", EVENTS),
     ("MINIO_NOTIFY_REDIS_ENABLE", EVENTS),
@@ -61,6 +61,12 @@ pub fn is_on(value: &str) -> bool {
     ON_WORDS.contains(&value.to_ascii_lowercase().as_str())
 }
 
+/// Whether the value of one of MinIO's on/off variables clearly means off.
+#[must_use]
+pub fn is_off(value: &str) -> bool {
+    OFF_WORDS.contains(&value.to_ascii_lowercase().as_str())
+}
+
 /// The name of each variable that Holdfast cannot honour, and what to do instead.
 #[must_use]
 pub fn unsupported_variables(variables: &BTreeMap<String, String>) -> Vec<(&str, &'static str)> {
@@ -74,11 +80,11 @@ pub fn unsupported_variables(variables: &BTreeMap<String, String>) -> Vec<(&str,
 pub fn unclear_switches(variables: &BTreeMap<String, String>) -> Vec<&str> {
     let of_services = SERVICES.map(|(subsystem, ..)| format!("{subsystem}_ENABLE"));
     let is_switch = |name: &str| {
-        let plain = SWITCHES.iter().map(|(switch, _)| *switch).chain([WEBHOOK_SWITCH]);
+        let plain = SWITCHES.iter().map(|(switch, _)| *switch).chain(SUPPORTED_SWITCHES);
         let mut all = plain.chain(of_services.iter().map(String::as_str));
         all.any(|switch| target_suffix(name, switch).is_some())
     };
-    let is_clear = |value: &str| is_on(value) || OFF_WORDS.contains(&value.to_ascii_lowercase().as_str());
+    let is_clear = |value: &str| is_on(value) || is_off(value);
     let unclear = variables
         .iter()
         .filter(|(name, value)| is_switch(name) && !is_clear(value));

@@ -56,11 +56,29 @@ pub fn trusting(
     local_hosts: &[String],
 ) -> Result<ClientBuilder, HttpError> {
     let verifier = GivenAuthorities::from_pem(pem, system, local_hosts).ok_or(HttpError::BadAuthority)?;
-    let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|_| HttpError::BadAuthority)?;
-    let tls = tls.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-    Ok(builder.tls_backend_preconfigured(tls.with_no_client_auth()))
+    let tls = tls_with(Arc::new(verifier)).ok_or(HttpError::BadAuthority)?;
+    Ok(builder.tls_backend_preconfigured(tls))
+}
+
+/// The TLS settings for a protocol other than HTTP, with the same trust as in [`builder`]. `None` if `ca`, or else the
+/// system, has no usable certificate.
+pub(crate) fn socket_tls(ca: Option<&str>) -> Option<ClientConfig> {
+    match ca {
+        Some(pem) => {
+            let verifier = GivenAuthorities::from_pem(pem.as_bytes(), SystemAuthorities::Ignored, &[])?;
+            tls_with(Arc::new(verifier))
+        }
+        None => {
+            let verifier = PlatformVerifier::new(Arc::new(aws_lc_rs::default_provider())).ok()?;
+            tls_with(Arc::new(verifier))
+        }
+    }
+}
+
+fn tls_with(verifier: Arc<dyn ServerCertVerifier>) -> Option<ClientConfig> {
+    let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
+    let tls = tls.with_safe_default_protocol_versions().ok()?.dangerous();
+    Some(tls.with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
 /// A verifier that trusts the given certificates, and those that they have signed.

@@ -44,4 +44,4 @@ pub use settings::{RemoteProblem, connect, is_remote_name, normalize_settings, o
 pub use tls_fault::TlsFault;
 pub use transport::{BodyPieces, RemoteTransport};
 #[cfg(feature = "connect")]
-pub use webhook::{WebhookError, WebhookSender};
+pub use webhook::{WebhookError, WebhookMessage, WebhookSender};

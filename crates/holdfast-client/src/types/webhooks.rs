@@ -13,10 +13,11 @@ use super::status::Success;
 #[cfg_attr(feature = "openapi", schema(as = Webhook))]
 #[serde(expecting = "struct Webhook")]
 pub struct WebhookJson {
-    /// Gets one POST for each event. Any status from 200 to 299 confirms it
+    /// Gets one POST for each event. Any status from 200 to 299 confirms it. For NATS, it is
+    /// `nats://[USER@]HOST[:PORT]/SUBJECT` or `tls://…`, and needs a stream unless it ends in `?jetstream=off`
     #[cfg_attr(feature = "openapi", schema(example = "http://127.0.0.1:8080/events"))]
     pub url: String,
-    /// Sent as `Authorization: Bearer`
+    /// Sent as `Authorization: Bearer`. For NATS: the user's password, a token, an NKey seed, or a credentials file's text
     pub token: Option<String>,
     /// The CA certificate for the webhook's receiver, in PEM. Default: the CAs of each node's system
     pub ca: Option<String>,
@@ -36,7 +37,7 @@ pub struct WebhookSummary {
     pub name: String,
     /// By this a bucket's notification configuration names it
     pub arn: String,
-    /// Scheme, host and port of its URL
+    /// Scheme, host and port of its URL. For NATS, also the subject and the options
     pub origin: String,
     /// The authority of the receiver's certificate, in PEM. Absent: those of each node's system
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -79,4 +80,17 @@ pub struct EventBacklog {
 pub struct WebhookList {
     pub status: Success,
     pub webhooks: Vec<WebhookSummary>,
+}
+
+/// All webhooks, or the one that was set or tested
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = WebhookList))]
+#[non_exhaustive]
+pub struct WebhookDetailsList {
+    pub status: Success,
+    pub webhooks: Vec<WebhookSummary>,
+    /// What the operator should know about the webhook that was set
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }

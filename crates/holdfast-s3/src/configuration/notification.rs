@@ -16,6 +16,8 @@ use crate::limits::OBJECT_HEADERS_BYTES_MAX;
 use crate::model::object_headers::{self, CONTENT_TYPE_DEFAULT};
 use crate::model::versions::VersionName;
 
+/// MinIO's ARN `arn:minio:sqs::ID:nats` names the webhook `ID.nats`, because MinIO's targets of two kinds may share an id.
+pub const NATS_NAME_SUFFIX: &str = ".nats";
 const RULES_MAX: usize = 100;
 const ID_BYTES_MAX: usize = 255;
 /// The longest event message. The event queue stores a message as the value of an object header, so the message and the
@@ -170,8 +172,10 @@ impl BucketConfiguration for NotificationRules {
 
 pub struct NotificationRule {
     pub webhook: String,
-    /// Whether the rule names its target in MinIO's form, `arn:minio:sqs::NAME:webhook`.
+    /// Whether the rule names its target in MinIO's form, `arn:minio:sqs::NAME:webhook` or `arn:minio:sqs::ID:nats`.
     pub has_minio_arn: bool,
+    /// Whether it is the second of these forms.
+    pub has_nats_arn: bool,
     id: String,
     events: Vec<EventName>,
     prefix: String,
@@ -228,9 +232,10 @@ impl NotificationRules {
 impl NotificationRule {
     fn parse(mut element: Element, target: &str) -> S3Result<Self> {
         let arn = element.take_required(target)?;
-        let (webhook, has_minio_arn) = match arn.trim().split(':').collect::<Vec<_>>()[..] {
-            ["arn", "minio", _, _, name, "webhook"] => (name.to_owned(), true),
-            ["arn", _, _, _, _, .., name] => (name.to_owned(), false),
+        let (webhook, has_minio_arn, has_nats_arn) = match arn.trim().split(':').collect::<Vec<_>>()[..] {
+            ["arn", "minio", _, _, name, "webhook"] => (name.to_owned(), true, false),
+            ["arn", "minio", _, _, id, "nats"] => ([id, NATS_NAME_SUFFIX].concat(), true, true),
+            ["arn", _, _, _, _, .., name] => (name.to_owned(), false, false),
             _ => {
                 return Err(S3Error::invalid_argument(
                     target,
@@ -254,6 +259,7 @@ impl NotificationRule {
         Ok(Self {
             webhook,
             has_minio_arn,
+            has_nats_arn,
             id,
             events,
             prefix,

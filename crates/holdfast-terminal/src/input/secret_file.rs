@@ -15,6 +15,15 @@ const FILE_BYTES_MAX: u64 = 4096;
 
 /// Reads a secret from a file of one line, without the white space that editors put around it.
 pub fn read(path: &Path) -> Result<String, Failure> {
+    read_with(path, false)
+}
+
+/// Like [`read`], for a secret that may have several lines, such as a credentials file of NATS.
+pub fn read_lines(path: &Path) -> Result<String, Failure> {
+    read_with(path, true)
+}
+
+fn read_with(path: &Path, allows_lines: bool) -> Result<String, Failure> {
     let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
         let problem = match error.kind() {
             ErrorKind::FileTooLarge | ErrorKind::InvalidData => "does not hold a secret",
@@ -25,24 +34,34 @@ pub fn read(path: &Path) -> Result<String, Failure> {
             "name a file that this user may read, and that holds only the secret",
         )
     })?;
-    let secret = text.trim();
-    if secret.is_empty() || secret.contains(char::is_control) {
+    let secret = text.trim().replace("\r\n", "\n");
+    let is_forbidden = |character: char| character.is_control() && !(allows_lines && character == '\n');
+    if secret.is_empty() || secret.contains(is_forbidden) {
         return Err(Failure::usage(
             format!("{} does not hold a secret", path.display()),
             "write only the secret into it: one line, at most 4 KiB",
         ));
     }
-    Ok(secret.to_owned())
+    Ok(secret)
 }
 
 /// The value parser with which clap reads a secret's file. clap calls it only once, which matters because a pipe cannot
 /// be read again.
 pub fn read_argument(path: &str) -> Result<String, String> {
+    read_argument_with(path, false)
+}
+
+/// Like [`read_argument`], for a secret that may have several lines.
+pub fn read_lines_argument(path: &str) -> Result<String, String> {
+    read_argument_with(path, true)
+}
+
+fn read_argument_with(path: &str, allows_lines: bool) -> Result<String, String> {
     // An empty path, as from an empty environment variable, counts as not set.
     if path.is_empty() {
         return Ok(String::new());
     }
-    let secret = read(path.as_ref())
+    let secret = read_with(path.as_ref(), allows_lines)
         .map_err(|failure| escape_control(&format!("{}; {}", failure.what, failure.advice)).into_owned())?;
     if let Some(warning) = open_to_others(path.as_ref()) {
         let _ = writeln!(std::io::stderr(), "warning: {}", escape_control(&warning));

@@ -42,8 +42,13 @@ pub struct Provisioning {
     pub ready_stdout: String,
 }
 
-/// A webhook's URL, and its optional token.
-pub type WebhookTarget = (String, Option<String>);
+/// The settings of a webhook that variables can give.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct WebhookTarget {
+    pub url: String,
+    pub token: Option<String>,
+    pub ca: Option<String>,
+}
 
 /// A bucket that the server creates at its first start, with the public policy that it begins with.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]

@@ -4,13 +4,14 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_minio_volume::{MinioVolume, StoredConfig, VolumeError, target_suffix};
+use holdfast_minio_volume::{MinioVolume, StoredConfig, VolumeError};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::byte_size::show_bytes;
 
 use crate::config::volume::NESTED_DIRECTORY;
 use crate::config::{DirectoryImport, ImportReceipt};
 use crate::minio::command_line::MinioArgs;
+use crate::minio::provisioning::variables_of_target;
 use crate::minio::variables::{MinioVariables, is_on};
 use crate::minio::volumes::{VolumeContent, VolumeSet};
 
@@ -165,10 +166,8 @@ fn warn_of_settings(stored: &StoredConfig, leave_out: &mut Vec<String>, warnings
 fn adopt_settings(stored: &StoredConfig, variables: &mut MinioVariables, warnings: &mut Vec<String>) {
     let mut names = vec!["MINIO_API_CORS_ALLOW_ORIGIN".to_owned()];
     for (name, value) in &stored.variables {
-        let suffix = target_suffix(name, "MINIO_NOTIFY_WEBHOOK_ENABLE");
-        if let Some(suffix) = suffix.filter(|_| is_on(value) && !variables.0.contains_key(name)) {
-            let keys = ["ENABLE", "ENDPOINT", "AUTH_TOKEN", "CLIENT_CERT"];
-            names.extend(keys.map(|key| format!("MINIO_NOTIFY_WEBHOOK_{key}{suffix}")));
+        if is_on(value) && !variables.0.contains_key(name) {
+            names.extend(variables_of_target(name));
         }
     }
     for name in names {

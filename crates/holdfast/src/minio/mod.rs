@@ -13,6 +13,7 @@ mod volumes;
 // Layer: one part of the translation each.
 mod addresses;
 mod import;
+mod nats;
 mod provisioning;
 
 // Layer: the whole translation, in the mode and outside it.

@@ -5,7 +5,8 @@ use std::io::ErrorKind;
 
 use holdfast_minio_volume::target_suffix;
 use holdfast_objects::encryption::MasterKey;
-use holdfast_objects::features::events::webhooks::Webhook;
+use holdfast_objects::features::events::webhooks::{Webhook, WebhookSender};
+use holdfast_s3::configuration::notification::NATS_NAME_SUFFIX;
 use holdfast_s3::limits::POLICY_BYTES_MAX;
 use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
@@ -15,10 +16,26 @@ use holdfast_text::text_file;
 use serde_json::json;
 
 use crate::config::{NodeSettings, Provisioning, PublicBucket, WebhookTarget};
+use crate::minio::nats::{self, NATS, NATS_KEYS};
 use crate::minio::variables::{MinioVariables, is_on, items};
 use crate::minio::volumes::{MINIO_BUCKETS, MINIO_DIRECTORY, VolumeSet};
 
 const WEBHOOK: &str = "MINIO_NOTIFY_WEBHOOK";
+/// The kinds of MinIO's targets that become webhooks.
+const TARGET_KINDS: [TargetKind; 2] = [
+    TargetKind {
+        prefix: WEBHOOK,
+        name_suffix: "",
+        keys: &["ENDPOINT", "AUTH_TOKEN", "CLIENT_CERT"],
+        translate: http_target,
+    },
+    TargetKind {
+        prefix: NATS,
+        name_suffix: NATS_NAME_SUFFIX,
+        keys: &NATS_KEYS,
+        translate: nats::target,
+    },
+];
 /// The id in the ARN of the webhook whose variables have no suffix.
 const DEFAULT_TARGET: &str = "_";
 
@@ -33,6 +50,15 @@ const UPLOAD: [&[&str]; 2] = [
         "s3:PutObject",
     ],
 ];
+
+struct TargetKind {
+    /// A target's variables are named `PREFIX_KEY`, or `PREFIX_KEY_ID`.
+    prefix: &'static str,
+    /// What follows the target's id in the name of its webhook.
+    name_suffix: &'static str,
+    keys: &'static [&'static str],
+    translate: fn(&MinioVariables, &str) -> Result<WebhookTarget, String>,
+}
 
 /// Translates the variables for the encryption key, webhooks and buckets. Adds the buckets to `first_buckets`.
 pub fn translate(
@@ -57,7 +83,7 @@ pub fn translate(
     }
     Ok(Provisioning {
         encryption_key: encryption_key(variables)?,
-        webhooks: webhooks(variables)?,
+        webhooks: webhooks(variables, warnings)?,
         public_buckets,
         ..Provisioning::default()
     })
@@ -146,55 +172,89 @@ pub fn turn_off_unusable_webhooks(
     untrimmed: &BTreeMap<String, String>,
     warnings: &mut Vec<String>,
 ) {
-    let switch = format!("{WEBHOOK}_ENABLE");
-    for name in untrimmed.keys().filter(|name| target_suffix(name, &switch).is_some()) {
+    let is_switch = |name: &str| (TARGET_KINDS.iter()).any(|kind| kind.suffix_of_switch(name).is_some());
+    for name in untrimmed.keys().filter(|name| is_switch(name)) {
         let mut alone = MinioVariables(variables.0.clone());
-        (alone.0).retain(|other, _| other == name || target_suffix(other, &switch).is_none());
-        if let Err(failure) = webhooks(&mut alone) {
+        (alone.0).retain(|other, _| other == name || !is_switch(other));
+        if let Err(failure) = webhooks(&mut alone, &mut Vec::new()) {
             warnings.push(format!("{}, so it counts as off", failure.what));
             variables.0.insert(name.clone(), "off".to_owned());
         }
     }
 }
 
-fn webhooks(variables: &mut MinioVariables) -> Result<BTreeMap<String, Option<WebhookTarget>>, Failure> {
-    let switch = format!("{WEBHOOK}_ENABLE");
-    let suffixes = variables.0.keys().filter_map(|name| target_suffix(name, &switch));
-    let suffixes = Vec::from_iter(suffixes.map(str::to_owned));
-    let mut webhooks = BTreeMap::new();
-    for suffix in suffixes {
-        let mut take = |key: &str| variables.take(&format!("{WEBHOOK}_{key}{suffix}"));
-        let (url, token, certificate) = (take("ENDPOINT"), take("AUTH_TOKEN"), take("CLIENT_CERT"));
-        // Discards `QUEUE_DIR` without a warning, because the cluster queues the events itself.
-        take("QUEUE_DIR");
-        let name = suffix.strip_prefix('_').unwrap_or(DEFAULT_TARGET);
-        if !take("ENABLE").is_some_and(|value| is_on(&value)) {
-            webhooks.insert(name.to_owned(), None);
-            continue;
+impl TargetKind {
+    fn suffix_of_switch<'a>(&self, variable: &'a str) -> Option<&'a str> {
+        target_suffix(variable, &format!("{}_ENABLE", self.prefix))
+    }
+}
+
+/// The names of the variables that describe the target which `switch` turns on, if it is the switch of one.
+pub fn variables_of_target(switch: &str) -> Vec<String> {
+    let mut names = Vec::new();
+    for kind in &TARGET_KINDS {
+        if let Some(suffix) = kind.suffix_of_switch(switch) {
+            let keys = kind.keys.iter().chain(&["ENABLE"]);
+            names.extend(keys.map(|key| format!("{}_{key}{suffix}", kind.prefix)));
         }
-        let refuse = |why: &str| {
-            let what = format!("the webhook of {switch}{suffix} cannot be used: {why}");
+    }
+    names
+}
+
+fn webhooks(
+    variables: &mut MinioVariables,
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<String, Option<WebhookTarget>>, Failure> {
+    let mut webhooks = BTreeMap::new();
+    for (switch, value) in variables.0.clone() {
+        let found = (TARGET_KINDS.iter()).find_map(|kind| Some((kind, kind.suffix_of_switch(&switch)?)));
+        let Some((kind, suffix)) = found else { continue };
+        let name = [suffix.strip_prefix('_').unwrap_or(DEFAULT_TARGET), kind.name_suffix].concat();
+        let refuse = |why: String| {
+            let what = format!("the webhook of {switch} cannot be used: {why}");
             Failure::usage(what, "correct its variables, or turn it off")
         };
-        if !is_name(name) {
-            return Err(refuse("its id needs 1 to 64 letters, digits, `_` and `-`"));
+        let mut target = None;
+        if is_on(&value) {
+            if !is_name(&name) {
+                let chars_max = 64 - kind.name_suffix.len();
+                return Err(refuse(format!(
+                    "its id needs 1 to {chars_max} letters, digits, `_` and `-`"
+                )));
+            }
+            let translated = (kind.translate)(variables, suffix).map_err(refuse)?;
+            warnings.extend(WebhookSender::warning(&translated.url).map(|warning| format!("{switch}: {warning}")));
+            target = Some(translated);
         }
-        if certificate.is_some() {
-            return Err(refuse(
-                "Holdfast shows no client certificate, so give it a token instead",
-            ));
+        webhooks.insert(name, target);
+        // Discards `QUEUE_DIR` without a warning, because the cluster queues the events itself.
+        variables.take(&format!("{}_QUEUE_DIR{suffix}", kind.prefix));
+        for variable in variables_of_target(&switch) {
+            variables.take(&variable);
         }
-        let url = url.ok_or_else(|| refuse(&format!("{WEBHOOK}_ENDPOINT{suffix} is not set")))?;
-        // Validates the token without spaces. A space sets the token's own scheme, which only this variable may do.
-        let checked = Webhook {
-            url,
-            token: token.as_ref().map(|token| token.replace(' ', "")),
-            ..Webhook::default()
-        };
-        checked.validate().map_err(|why| refuse(&why.to_string()))?;
-        webhooks.insert(name.to_owned(), Some((checked.url, token)));
     }
     Ok(webhooks)
+}
+
+fn http_target(variables: &MinioVariables, suffix: &str) -> Result<WebhookTarget, String> {
+    let value = |key: &str| variables.0.get(&format!("{WEBHOOK}_{key}{suffix}")).cloned();
+    if value("CLIENT_CERT").is_some() {
+        return Err("Holdfast shows no client certificate, so give it a token instead".to_owned());
+    }
+    let url = value("ENDPOINT").ok_or_else(|| format!("{WEBHOOK}_ENDPOINT{suffix} is not set"))?;
+    let token = value("AUTH_TOKEN");
+    // Validates the token without spaces. A space sets the token's own scheme, which only this variable may do.
+    let checked = Webhook {
+        url,
+        token: token.as_ref().map(|token| token.replace(' ', "")),
+        ..Webhook::default()
+    };
+    checked.validate().map_err(|why| why.to_string())?;
+    Ok(WebhookTarget {
+        url: checked.url,
+        token,
+        ca: None,
+    })
 }
 
 #[cfg(test)]
@@ -236,12 +296,14 @@ mod tests {
         let line = "NOTIFY_WEBHOOK_ENABLE=on|NOTIFY_WEBHOOK_ENDPOINT=http://a|NOTIFY_WEBHOOK_AUTH_TOKEN=Basic x|\
                     NOTIFY_WEBHOOK_ENABLE_My_b=true|NOTIFY_WEBHOOK_ENDPOINT_My_b=http://b|\
                     NOTIFY_WEBHOOK_ENABLE_c=off|NOTIFY_WEBHOOK_ENDPOINT_c=http://c|NOTIFY_WEBHOOK_ENDPOINT_d=http://d";
+        let target = |url: &str, token: Option<&str>| WebhookTarget {
+            url: url.to_owned(),
+            token: token.map(str::to_owned),
+            ca: None,
+        };
         let expected = [
-            (
-                "_".to_owned(),
-                Some(("http://a".to_owned(), Some("Basic x".to_owned()))),
-            ),
-            ("My_b".to_owned(), Some(("http://b".to_owned(), None))),
+            ("_".to_owned(), Some(target("http://a", Some("Basic x")))),
+            ("My_b".to_owned(), Some(target("http://b", None))),
             ("c".to_owned(), None),
         ];
         assert_eq!(translated(line).expect("valid").webhooks, BTreeMap::from(expected));

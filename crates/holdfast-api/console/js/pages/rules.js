@@ -100,7 +100,7 @@ function events({ configuration: now = {}, backlog = [] }, name, form, remove, w
   const rules = Object.values(now).flat();
   const others = (rule) => without(rules, rule) && Object.fromEntries(Object.entries(now).map(([kind, list]) => [kind, list.filter((other) => other !== rule)]));
   const row = (rule) => {
-    const webhook = (rule.QueueArn ?? rule.TopicArn ?? rule.LambdaFunctionArn).replace(/^(arn:minio:.*):webhook$/, "$1").split(":").pop();
+    const webhook = (rule.QueueArn ?? rule.TopicArn ?? rule.LambdaFunctionArn).replace(/^(arn:minio:.*):webhook$/, "$1").replace(/^(arn:minio:.*):nats$/, "$1.nats").split(":").pop();
     const kinds = rule.Events.map((event) => EVENTS.get(event) ?? event).join(", ");
     const keys = rule.Filter?.Key?.FilterRules?.filter((one) => one.Value).map((one) => `${one.Name} ${one.Value}`).join(", ") || "all";
     return [webhook, kinds, keys, remove(`for ${webhook} (${kinds}; ${keys})`, others(rule))];

@@ -16,15 +16,17 @@ import { say } from "../notice.js";
 /** @type {(webhook: Webhook | undefined) => Editor} */
 function editor(webhook) {
   const name = text("Name", { ...NAME_RULE, value: webhook?.name, readonly: Boolean(webhook) });
-  const url = text("URL", { type: "url", required: true, placeholder: webhook?.origin, hint: "It gets one POST for each event" });
-  const token = secret("Bearer token", { hint: "Optional" });
+  const url = text("URL", { inputmode: "url", required: true, placeholder: webhook?.origin, hint: "It gets one POST for each event. For NATS: nats://USER@HOST:4222/SUBJECT, or tls://" });
+  const lossy = h("p", { role: "status", hidden: true }, "Without JetStream, NATS keeps nothing: an event is lost if no subscriber listens, or if the server fails.");
+  url.input.addEventListener("input", () => (lossy.hidden = !url.value().includes("jetstream=off")));
+  const token = secret("Bearer token", { hint: "Optional. For NATS: the password, a token, an NKey seed, or a credentials file's text" });
   const backlog = whole("Most waiting events", { min: 1, value: webhook?.backlog_max, placeholder: "100000", hint: "A bucket with more refuses writes" });
   const ca = lines("Certificate authority", { hint: "In PEM, if a private one has signed the receiver's certificate" });
   return {
     content: [webhook && h("p", {}, "The cluster never shows the URL, the token or the certificate again, so enter all of them."),
-      fields(name, url, token), moreSettings(fields(backlog), ca.node)],
+      fields(name, url, token), lossy, moreSettings(fields(backlog), ca.node)],
     name: name.value,
-    save: (name) => send("PUT", itemPath("webhooks", name), { url: url.value(), token: token.value() || null, ca: ca.value() || null, backlog_max: backlog.value() }),
+    save: (name) => send("PUT", itemPath("webhooks", name), { url: url.value().trim(), token: token.value() || null, ca: ca.value() || null, backlog_max: backlog.value() }),
   };
 }
 

@@ -2,13 +2,14 @@
 
 use axum::body::Body;
 use axum::extract::{Path, State};
-use holdfast_client::types::status::Success;
-use holdfast_client::types::webhooks::{EventBacklog, WebhookJson, WebhookList, WebhookSummary};
+use holdfast_client::types::webhooks::{EventBacklog, WebhookDetailsList, WebhookJson, WebhookSummary};
 use holdfast_node::clock::unix_ms;
+use holdfast_node::random::random_u128;
 use holdfast_objects::access::OpenBucket;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features::audit::target::require_not_target;
 use holdfast_objects::features::events::backlog::{BucketBacklog, bucket_backlogs, published_backlog};
+use holdfast_objects::features::events::webhooks::{WebhookMessage, WebhookSender};
 use holdfast_objects::features::events::{queued_events, webhooks};
 use holdfast_objects::server::Operator;
 use http::StatusCode;
@@ -47,12 +48,12 @@ pub(crate) async fn backlog_of(backend: &Backend, bucket: &OpenBucket) -> ApiRes
         .collect())
 }
 
-type WebhookAnswer = ApiResult<SortedJson<WebhookList>>;
+type WebhookAnswer = ApiResult<SortedJson<WebhookDetailsList>>;
 
 const WAITING_COUNTED_MAX: usize = 1_000;
 
 async fn answer(backend: &Backend, operator: Operator, all: Vec<(String, webhooks::Webhook)>) -> WebhookAnswer {
-    let mut webhooks = Vec::new();
+    let mut list = WebhookDetailsList::default();
     for (name, webhook) in all {
         let (mut waiting, mut next) = (Vec::new(), Some(String::new()));
         while let Some(after) = next.filter(|_| waiting.len() < WAITING_COUNTED_MAX) {
@@ -62,7 +63,7 @@ async fn answer(backend: &Backend, operator: Operator, all: Vec<(String, webhook
         }
         let late = published_backlog(backend, operator, &name).await?;
         let buckets = late.buckets.iter();
-        webhooks.push(WebhookSummary {
+        list.webhooks.push(WebhookSummary {
             backlog_max: webhook.backlog_max(),
             late: late.waiting,
             backlog: buckets.map(|(bucket, one)| backlog_json(&name, bucket, *one)).collect(),
@@ -76,10 +77,7 @@ async fn answer(backend: &Backend, operator: Operator, all: Vec<(String, webhook
             name,
         });
     }
-    Ok(SortedJson(WebhookList {
-        status: Success::Success,
-        webhooks,
-    }))
+    Ok(SortedJson(list))
 }
 
 async fn existing(backend: &Backend, operator: Operator) -> ApiResult<Vec<(String, webhooks::Webhook)>> {
@@ -114,7 +112,7 @@ fn unusable(why: webhooks::WebhookError) -> Problem {
 /// List the webhooks
 #[utoipa::path(
     get, path = "/v1/webhooks", operation_id = "list_webhooks", tag = "buckets",
-    responses((status = 200, description = "All webhooks", body = WebhookList), NotThisNode, ReadFaults)
+    responses((status = 200, description = "All webhooks", body = WebhookDetailsList), NotThisNode, ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> WebhookAnswer {
     let operator = caller.require_operator()?;
@@ -128,7 +126,7 @@ pub(crate) async fn list(State(app): App, caller: By) -> WebhookAnswer {
     put, path = "/v1/webhooks/{name}", operation_id = "set_webhook", tag = "buckets", params(NameInPath),
     request_body = WebhookJson,
     responses(
-        (status = 200, description = "The webhook", body = WebhookList),
+        (status = 200, description = "The webhook", body = WebhookDetailsList),
         BadRequest, AnyConflict, NotThisNode, WriteFaults,
     )
 )]
@@ -137,8 +135,12 @@ pub(crate) async fn set(State(app): App, caller: By, Path(name): Path<NameInPath
     app.backend.require_node("webhooks")?;
     let (name, webhook) = (name.checked()?, stored_webhook(document(body).await?));
     webhook.validate().map_err(unusable)?;
+    webhook.require_support(&app.backend)?;
     webhooks::set(app.backend.client_for(operator), operator, &name, &webhook).await?;
-    answer(&app.backend, operator, vec![(name, webhook)]).await
+    let warning = WebhookSender::warning(&webhook.url);
+    let SortedJson(mut list) = answer(&app.backend, operator, vec![(name, webhook)]).await?;
+    list.warnings.extend(warning.map(str::to_owned));
+    Ok(SortedJson(list))
 }
 
 /// Send a test event
@@ -147,20 +149,21 @@ pub(crate) async fn set(State(app): App, caller: By, Path(name): Path<NameInPath
 #[utoipa::path(
     post, path = "/v1/webhooks/{name}/test", operation_id = "test_webhook", tag = "buckets", params(NameInPath),
     responses(
-        (status = 200, description = "The receiver has confirmed it", body = WebhookList),
+        (status = 200, description = "The receiver has confirmed it", body = WebhookDetailsList),
         BadRequest, NoSuchName, NotThisNode, ReadFaults,
     )
 )]
 pub(crate) async fn test(State(app): App, caller: By, Path(name): Path<NameInPath>) -> WebhookAnswer {
     let operator = caller.require_operator()?;
     let (name, webhook) = find(&app.backend, operator, name).await?;
-    let message = json!({ "Service": "Holdfast", "Event": "s3:TestEvent", "Time": time(unix_ms()) });
-    webhook
-        .sender()
-        .map_err(unusable)?
-        .send(message.to_string())
-        .await
-        .map_err(unusable)?;
+    let event = json!({ "Service": "Holdfast", "Event": "s3:TestEvent", "Time": time(unix_ms()) });
+    let (sender, id) = (webhook.sender().map_err(unusable)?, format!("{:032X}", random_u128()));
+    let message = WebhookMessage {
+        id: &id,
+        content_type: "application/json",
+        body: event.to_string(),
+    };
+    sender.send(message).await.map_err(unusable)?;
     answer(&app.backend, operator, vec![(name, webhook)]).await
 }
 
@@ -170,7 +173,7 @@ pub(crate) async fn test(State(app): App, caller: By, Path(name): Path<NameInPat
 #[utoipa::path(
     delete, path = "/v1/webhooks/{name}", operation_id = "delete_webhook", tag = "buckets", params(NameInPath),
     responses(
-        (status = 200, description = "An empty list", body = WebhookList),
+        (status = 200, description = "An empty list", body = WebhookDetailsList),
         BadRequest, NoSuchName, AnyConflict, NotThisNode, WriteFaults,
     )
 )]

@@ -52,9 +52,13 @@ const API_KEYS: [&str; 21] = [
 /// The keys of MinIO's configuration whose values may have spaces.
 const TEXT_KEYS: [&str; 3] = ["auth_token", "comment", "cors_allow_origin"];
 /// Maps the start of a refused MinIO subsystem's name to advice on what to do instead.
-const COUNTERPARTS: [(&str, &str); 4] = [
+const COUNTERPARTS: [(&str, &str); 5] = [
     ("identity_", "Sign in by OpenID Connect: see `holdfast oidc --help`"),
     ("policy_", "Give each user policies: see `mc admin policy --help`"),
+    (
+        "notify_nats",
+        "Set the variables MINIO_NOTIFY_NATS_*, or run `holdfast webhook set ID.nats nats://HOST/SUBJECT`",
+    ),
     ("notify_", "Have the events sent to a webhook: set notify_webhook"),
     ("audit_", "Set up the audit log: see `holdfast audit --help`"),
 ];

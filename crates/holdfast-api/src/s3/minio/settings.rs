@@ -11,6 +11,7 @@ use holdfast_objects::buckets::defaults::change_defaults;
 use holdfast_objects::buckets::set_configuration;
 use holdfast_objects::features::audit::target::require_not_target;
 use holdfast_objects::features::events::webhooks::{self, Webhook};
+use holdfast_s3::configuration::notification::NATS_NAME_SUFFIX;
 use holdfast_s3::configuration::quota::{QUOTA, Quota};
 use holdfast_s3::encoding::time::iso_date;
 use holdfast_s3::error::ErrorCode::NotImplemented;
@@ -124,6 +125,7 @@ async fn set_webhook(input: &CallInput<'_>, line: &ConfigLine<'_>) -> Reply {
     match fields.get("enable").map_or("on", String::as_str) {
         "on" | "true" => {
             let webhook = changed_webhook(stored.unwrap_or_default(), &fields)?;
+            webhook.require_support(backend)?;
             input.audit(&name, &webhook.origin());
             webhooks::set(backend.client_for(operator), operator, &name, &webhook).await?;
         }
@@ -209,7 +211,11 @@ pub(super) async fn server_info(input: &CallInput<'_>) -> Reply {
     let webhooks = webhooks::names(input.backend.client_for(input.caller.require_operator()?)).await?;
     // Omits the default region from ARNs, as MinIO does unless one is set. Event rules may name any region here.
     let region = Some(input.backend.region.as_str()).filter(|region| *region != "us-east-1");
-    let arn = |name: &String| format!("arn:minio:sqs:{}:{name}:webhook", region.unwrap_or_default());
+    let arn = |name: &String| {
+        let nats = name.strip_suffix(NATS_NAME_SUFFIX).map(|id| (id, "nats"));
+        let (id, kind) = nats.unwrap_or((name.as_str(), "webhook"));
+        format!("arn:minio:sqs:{}:{id}:{kind}", region.unwrap_or_default())
+    };
     let buckets = input.backend.all_buckets().await?;
     let counts = count_buckets(input.backend, &buckets, COUNTED_WITHIN).await;
     let (total, view) = (counts.total(), input.backend.server.view());

@@ -123,7 +123,7 @@ impl EntryReader<'_> {
             place.ok_or_else(|| unusable(given, "write the name of a variable or a file, in quotes"))
         };
         let value = match suffix {
-            "" if matches!(field.kind, FieldKind::Secret) && *given != false => {
+            "" if matches!(field.kind, FieldKind::Secret | FieldKind::SecretLines) && *given != false => {
                 let advice = format!("write {name}_env = \"VARIABLE\" or {name}_file = \"PATH\"");
                 return wrong("a secret does not belong into this file", advice);
             }
@@ -151,7 +151,9 @@ impl EntryReader<'_> {
 
     fn file_text(&self, field: &FieldSpec, path: &str) -> Result<String, Wrong> {
         let path = self.directory.join(path);
-        let text = if field.kind.is_secret() || matches!(field.kind, FieldKind::KeyId) {
+        let text = if matches!(field.kind, FieldKind::SecretLines) {
+            secret_file::read_lines(&path)
+        } else if field.kind.is_secret() || matches!(field.kind, FieldKind::KeyId) {
             secret_file::read(&path)
         } else {
             policy_file::text(&path)

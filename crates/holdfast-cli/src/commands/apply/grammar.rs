@@ -27,6 +27,8 @@ pub enum FieldKind {
     /// A list that is kept sorted, because its order means nothing.
     Set,
     Secret,
+    /// A secret that may have several lines.
+    SecretLines,
     /// A URL, whose path may hold a secret.
     SecretUrl,
     /// A URL without a path.
@@ -48,7 +50,7 @@ pub enum FieldKind {
 
 impl FieldKind {
     pub const fn is_secret(self) -> bool {
-        matches!(self, Self::Secret | Self::SecretUrl)
+        matches!(self, Self::Secret | Self::SecretLines | Self::SecretUrl)
     }
 
     /// Whether a field of this kind cannot be turned off with `false`.
@@ -60,7 +62,7 @@ impl FieldKind {
     /// The suffixes with which a field names a variable or a file that holds its value.
     pub const fn suffixes(self) -> &'static [&'static str] {
         match self {
-            Self::Secret | Self::SecretUrl | Self::KeyId => &["_env", "_file"],
+            Self::Secret | Self::SecretLines | Self::SecretUrl | Self::KeyId => &["_env", "_file"],
             Self::FileText | Self::Policy | Self::Configuration(_) => &["_file"],
             _ => &[],
         }

@@ -219,7 +219,7 @@ async fn set(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, 
                 ca: new.ca.clone(),
                 backlog_max: new.backlog_max.and_then(NonZeroU64::new),
             };
-            rest.set_webhook(name, &webhook).await?;
+            return Ok(rest.define_webhook(name, &webhook).await?.into_typed().warnings);
         }
         EntrySides::Remotes(_, new) => {
             let remote = RemoteDefinition {

@@ -158,7 +158,7 @@ tables! {
     }
     Webhooks("webhooks") => WebhookFields {
         url: SecretField = Kind::SecretUrl, Kept | Required;
-        token: SecretField = Kind::Secret, Pruned;
+        token: SecretField = Kind::SecretLines, Pruned;
         backlog_max: Option<u64> = Kind::Count, Pruned, |_| Some(100_000);
         ca: Option<String> = Kind::FileText, Pruned;
     }

@@ -95,7 +95,7 @@ pub fn parse(kind: FieldKind, given: &Value) -> Result<Value, Wrong> {
                 .map(Value::from),
             "write at most 256 characters in quotes, without control characters",
         ),
-        FieldKind::Text | FieldKind::KeyId | FieldKind::FileText => or(
+        FieldKind::Text | FieldKind::KeyId | FieldKind::FileText | FieldKind::SecretLines => or(
             text.map(str::trim).filter(|text| !text.is_empty()).map(Value::from),
             "write a text in quotes",
         ),

@@ -10,8 +10,8 @@ use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::policy_file;
-use holdfast_terminal::input::secret_file::read_argument;
-use holdfast_terminal::print::{Printer, short_date, table};
+use holdfast_terminal::input::secret_file::{read_argument, read_lines_argument};
+use holdfast_terminal::print::{Printer, print_warnings, short_date, table};
 use serde_json::{Value, json};
 
 #[derive(Subcommand, Debug)]
@@ -20,11 +20,17 @@ pub enum WebhookCommand {
     Set {
         /// Name of the webhook, for `holdfast bucket set --notify`
         name: String,
-        /// The URL that gets one POST for each event
+        /// The URL that gets one POST for each event, or `nats://USER@HOST:PORT/SUBJECT`
+        ///
+        /// For NATS, `tls://` demands TLS, and commas separate several servers. A stream must take the subject, unless the
+        /// URL ends in `?jetstream=off`.
         url: String,
         /// A file with a token to send as `Authorization: Bearer`
         #[arg(long = "bearer-file", value_name = "FILE", value_parser = read_argument)]
         bearer: Option<String>,
+        /// For NATS, a file with the user's password, a token or an NKey seed, or a credentials file
+        #[arg(long = "secret-file", value_name = "FILE", value_parser = read_lines_argument, conflicts_with = "bearer")]
+        nats_secret: Option<String>,
         /// The authority of the receiver's certificate, in PEM. Without it, those of each node's system
         #[arg(long, value_name = "FILE")]
         receiver_ca: Option<PathBuf>,
@@ -66,6 +72,7 @@ pub async fn run(command: WebhookCommand, json: bool) -> Result<(), Failure> {
             name,
             url,
             bearer,
+            nats_secret,
             receiver_ca,
             backlog_max,
             rest,
@@ -73,11 +80,12 @@ pub async fn run(command: WebhookCommand, json: bool) -> Result<(), Failure> {
             let ca = receiver_ca.as_deref().map(policy_file::text).transpose()?;
             let webhook = WebhookJson {
                 url: url.trim().to_owned(),
-                token: bearer,
+                token: bearer.or(nats_secret),
                 ca,
                 backlog_max,
             };
-            let answer = rest.client()?.set_webhook(&name, &webhook).await?;
+            let answer = rest.client()?.define_webhook(&name, &webhook).await?;
+            print_warnings(&answer.warnings);
             for webhook in field!(answer.webhooks).items() {
                 out.line(&webhook.arn, || webhook.json().clone())?;
             }

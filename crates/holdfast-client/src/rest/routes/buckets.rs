@@ -9,7 +9,7 @@ use crate::types::buckets::{
     ExpirationQuery, Expirations, NewBucket, NewBucketDefaults, NewBucketPolicy, NewConfiguration, OwnershipAnswer,
     OwnershipChange,
 };
-use crate::types::webhooks::{WebhookJson, WebhookList};
+use crate::types::webhooks::{WebhookDetailsList, WebhookJson, WebhookList};
 
 impl RestClient {
     pub async fn buckets(&self) -> Result<RestAnswer<Buckets>, Error> {
@@ -144,6 +144,16 @@ impl RestClient {
     }
 
     pub async fn set_webhook(&self, name: &str, webhook: &WebhookJson) -> Result<RestAnswer<WebhookList>, Error> {
+        self.ask(Call::new(Method::PUT, &["webhooks", name]).json(webhook))
+            .await
+    }
+
+    /// Like [`RestClient::set_webhook`], with the warnings.
+    pub async fn define_webhook(
+        &self,
+        name: &str,
+        webhook: &WebhookJson,
+    ) -> Result<RestAnswer<WebhookDetailsList>, Error> {
         self.ask(Call::new(Method::PUT, &["webhooks", name]).json(webhook))
             .await
     }

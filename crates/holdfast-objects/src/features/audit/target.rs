@@ -13,7 +13,7 @@ use super::{cause_of, put_log_object, require_writable};
 use crate::access;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
-use crate::features::events::webhooks::{self, WebhookSender};
+use crate::features::events::webhooks::{self, WebhookMessage, WebhookSender};
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
@@ -181,10 +181,15 @@ impl AuditReceiver {
                 let put = put_log_object(backend, bucket, &key, ("content-type", JSON_LINES), lines.into());
                 put.await.map_err(cause_of)
             }
-            Self::Webhook(sender) => sender
-                .send_as(JSON_LINES, lines)
-                .await
-                .map_err(|error| error.to_string()),
+            Self::Webhook(sender) => {
+                let id = name.delivered_key();
+                let message = WebhookMessage {
+                    id: &id,
+                    content_type: JSON_LINES,
+                    body: lines,
+                };
+                sender.send(message).await.map_err(|error| error.to_string())
+            }
         }
     }
 }

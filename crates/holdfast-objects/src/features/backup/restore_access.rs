@@ -71,6 +71,9 @@ pub async fn restore(
         if saved.needs_identity_level() {
             backend.require_level(LEVEL_OF_0_4)?;
         }
+        for webhook in saved.webhooks.values() {
+            webhook.restored().require_support(backend)?;
+        }
         if saved.identities.tests_versions_or_locks() {
             backend.require_level(LEVEL_OF_0_5)?;
         }

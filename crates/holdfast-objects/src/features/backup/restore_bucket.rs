@@ -32,6 +32,7 @@ use crate::backend::oidc::parse_setting;
 use crate::buckets::versioning::check_new_bucket;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::features::events::rules::AWS_FORM_SETTING;
+use crate::features::events::rules::receiver_of;
 use crate::features::events::webhooks;
 use crate::features::imports::fence;
 use crate::features::imports::state::{RESTORE_SETTING, forget_import};
@@ -339,7 +340,7 @@ async fn missing_webhooks(backend: &Backend, kind: &ConfigurationKind, document:
     let mut warnings = Vec::new();
     if kind.name == NOTIFICATION.name {
         for rule in &backend.parsed::<NotificationRules>(document.into())?.0 {
-            let name = &rule.webhook;
+            let name = receiver_of(backend, rule).await?;
             if !webhooks::exists(&backend.client, name).await? {
                 warnings.push(format!(
                     "there is no webhook {name}; add it with `holdfast webhook set`"

@@ -9,6 +9,7 @@ use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::configuration::notification::NotificationRules;
 use serde::{Deserialize, Serialize};
 
+use super::rules::receiver_of;
 use super::{QueuedEvent, webhooks};
 use crate::access::OpenBucket;
 use crate::attributes::{Attribute, Attributes};
@@ -129,8 +130,10 @@ pub async fn published_backlog(backend: &Backend, _: Operator, webhook: &str) ->
 pub async fn bucket_backlogs(backend: &Backend, bucket: &OpenBucket) -> BackendResult<Vec<(String, BucketBacklog)>> {
     let rules = backend.rules_of::<NotificationRules>(bucket).await?;
     let rules = rules.as_ref().map_or(&[][..], |rules| &rules.0);
-    let names: BTreeSet<&str> = rules.iter().map(|rule| rule.webhook.as_str()).collect();
-    let mut found = Vec::new();
+    let (mut names, mut found) = (BTreeSet::new(), Vec::new());
+    for rule in rules {
+        names.insert(receiver_of(backend, rule).await?);
+    }
     for name in names {
         if webhooks::exists(&backend.client, name).await? {
             let own = read_backlog(backend, name).await?.buckets.remove(&bucket.name);

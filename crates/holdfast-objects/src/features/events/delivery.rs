@@ -24,7 +24,7 @@ use tracing::warn;
 use super::backlog::{WebhookBacklog, publish_backlog};
 use super::conditions::EventConditions;
 use super::lanes::{Attempt, EventLanes, QueueScan};
-use super::webhooks::{self, WEBHOOKS_SETTING, WebhookError, WebhookSender};
+use super::webhooks::{self, WEBHOOKS_SETTING, WebhookError, WebhookMessage, WebhookSender};
 use super::{QueuedEvent, queue_of};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
@@ -318,9 +318,12 @@ impl Delivery<'_> {
 
     async fn send_and_forget(&self, event: &QueuedEvent) -> Result<(), DeliveryError> {
         if let Some(sender) = self.sender().await? {
-            sender
-                .send(event.message.clone().ok_or(DeliveryError::Unparsed)?)
-                .await?;
+            let message = WebhookMessage {
+                id: event.id(),
+                content_type: "application/json",
+                body: event.message.clone().ok_or(DeliveryError::Unparsed)?,
+            };
+            sender.send(message).await?;
             counter!(DELIVERED).increment(1);
         } else if !self.is_deleted().await? {
             return Err(DeliveryError::Undecided);

@@ -32,7 +32,7 @@ use crate::names::request_id::log_id_text;
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::queue::{DurableQueue, QueueItem, StoredEntry, queue_entry, unqueued};
-use rules::sends_minio_form;
+use rules::{receiver_of, sends_minio_form};
 
 /// The condition raised while events are late for their webhooks. It counts the late events.
 pub const EVENTS_WAITING: &str = "events_waiting";
@@ -74,6 +74,11 @@ pub struct QueuedEvent {
 }
 
 impl QueuedEvent {
+    /// The id that the event's message has as `x-amz-id-2`.
+    fn id(&self) -> &str {
+        self.key.rsplit('-').next().unwrap_or_default()
+    }
+
     fn all_of(entries: Vec<StoredEntry<EventMessage>>) -> Vec<Self> {
         let events = entries.into_iter().map(|entry| {
             let message = entry.item.map(|EventMessage(message)| message);
@@ -117,7 +122,8 @@ pub(crate) async fn require_room(record: RecordRef<'_>, name: EventName) -> Back
     let Some(rules) = backend.rules_of::<NotificationRules>(bucket).await? else {
         return Ok(());
     };
-    for NotificationRule { webhook, .. } in rules.matching(name, key) {
+    for rule in rules.matching(name, key) {
+        let webhook = receiver_of(backend, rule).await?;
         let full = webhooks::full_buckets(&backend.client, webhook).await?;
         if full.is_some_and(|full| full.contains(&bucket.name)) {
             let message = format!(
@@ -154,11 +160,12 @@ async fn queue_event(record: RecordRef<'_>, rule: &NotificationRule, write: Fini
         content,
         client,
     } = write;
-    if !webhooks::exists(&backend.client, &rule.webhook).await? {
+    let webhook = receiver_of(backend, rule).await?;
+    if !webhooks::exists(&backend.client, webhook).await? {
         return Ok(());
     }
     let (id, at_ms) = (format!("{:032X}", unique_id()), unix_ms());
-    let has_minio_form = sends_minio_form(backend, bucket, rule).await?;
+    let has_minio_form = webhook == rule.webhook && sends_minio_form(backend, bucket, rule).await?;
     let message = rule.message(&ObjectEvent {
         has_minio_form,
         request_id: &client
@@ -181,5 +188,5 @@ async fn queue_event(record: RecordRef<'_>, rule: &NotificationRule, write: Fini
         sequence: tick.0,
     });
     let entry = queue_entry(&EventMessage(message));
-    queue_of(backend, &rule.webhook).push(at_ms, &id, entry).await
+    queue_of(backend, webhook).push(at_ms, &id, entry).await
 }

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::wire::LEVEL_OF_0_5;
+use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRule, NotificationRules, unsupported_event};
 use holdfast_s3::error::ErrorCode::InvalidArgument;
@@ -18,6 +20,8 @@ use crate::error::BackendResult;
 /// The bucket setting that lists the webhooks which get AWS's message format although their rule has a MinIO ARN, as in
 /// release 0.2.0, because their receivers expect it. Without the setting, all stored rules are that old.
 pub(crate) const AWS_FORM_SETTING: &str = "notification-aws-form";
+/// The webhook that releases before 0.5.0 took every ARN of the form `arn:minio:sqs::ID:nats` to name.
+const FORMER_NATS_RECEIVER: &str = "nats";
 
 /// Validates a notification configuration before it is stored, and ignores other kinds of configuration. Without
 /// `checks_destinations`, a rule may name a webhook that is added later.
@@ -34,7 +38,11 @@ pub async fn prepare_event_rules(
     let new = backend.parsed::<NotificationRules>(document.into())?;
     let stored = backend.rules_of::<NotificationRules>(bucket).await?;
     let stored = stored.as_ref().map_or(&[][..], |rules| &rules.0);
-    for NotificationRule { webhook, .. } in &new.0 {
+    for rule in &new.0 {
+        let webhook = receiver_of(backend, rule).await?;
+        if rule.has_nats_arn && webhook != FORMER_NATS_RECEIVER {
+            require_nats_arns(backend)?;
+        }
         let may_come = !checks_destinations && is_name(webhook);
         if !may_come && !webhooks::exists(&backend.client, webhook).await? {
             let message = format!("There is no webhook {webhook:.64}. An operator adds it by `holdfast webhook set`.");
@@ -62,6 +70,28 @@ pub async fn prepare_event_rules(
     Ok(())
 }
 
+/// Refuses MinIO's ARN of NATS while a member, or a gateway of this node, would misread it and queue no event.
+fn require_nats_arns(backend: &Backend) -> BackendResult<()> {
+    if (backend.running_node()).is_some_and(|node| node.has_gateway_below(LEVEL_OF_0_5)) {
+        let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
+        return Err(WriteError { state, fault }.into());
+    }
+    backend.require_level(LEVEL_OF_0_5)
+}
+
+/// The name of the webhook that gets a rule's events. A rule with MinIO's ARN of NATS keeps the receiver that it had in
+/// earlier releases, until its own exists.
+pub(crate) async fn receiver_of<'a>(backend: &Backend, rule: &'a NotificationRule) -> BackendResult<&'a str> {
+    let keeps_former = rule.has_nats_arn
+        && !webhooks::exists(&backend.client, &rule.webhook).await?
+        && webhooks::exists(&backend.client, FORMER_NATS_RECEIVER).await?;
+    Ok(if keeps_former {
+        FORMER_NATS_RECEIVER
+    } else {
+        rule.webhook.as_str()
+    })
+}
+
 /// Holdfast sends no `s3:ObjectAccessed` events. This refuses a notification configuration that asks for one, unless
 /// the cluster's default `ignore_read_events` is on. Then the configuration is stored without that event.
 pub async fn ignore_read_event(backend: &Backend, bucket: &Bucket, event: &str) -> BackendResult<()> {
@@ -80,8 +110,8 @@ pub(crate) async fn sends_minio_form(
     bucket: &Bucket,
     rule: &NotificationRule,
 ) -> BackendResult<bool> {
-    if !rule.has_minio_arn {
-        return Ok(false);
+    if !rule.has_minio_arn || rule.has_nats_arn {
+        return Ok(rule.has_nats_arn);
     }
     let name = bucket_setting_name(bucket.settings.id, AWS_FORM_SETTING);
     let kept = backend.client.setting(&name).await?;

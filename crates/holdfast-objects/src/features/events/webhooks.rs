@@ -1,4 +1,4 @@
-//! The webhooks that receive the events of buckets.
+//! The webhooks that receive the events of buckets: endpoints of HTTP, and subjects of NATS.
 //!
 //! **Invariant**: only an operator names an address. The owner of a bucket names a webhook, and so
 //! cannot make a node call into its own network.
@@ -8,18 +8,19 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use holdfast_core::registry::SETTING_BYTES_MAX;
+use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::sts::is_name;
-use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
+use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
-pub use holdfast_remote::{WebhookError, WebhookSender};
+pub use holdfast_remote::{WebhookError, WebhookMessage, WebhookSender};
 
 /// The setting that holds all webhooks by name. Only nodes can read it, not gateways.
 pub(crate) const WEBHOOKS_SETTING: &str = "secret/webhooks";
@@ -30,13 +31,14 @@ const EXISTS: &str = "set";
 /// The default limit of a bucket's waiting events, which take about 100 MiB on each of three nodes.
 const BACKLOG_MAX_DEFAULT: u64 = 100_000;
 
-/// An HTTP endpoint to which the events of buckets are sent.
+/// A receiver of the events of buckets.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Webhook {
-    /// The URL that gets one POST for each event. Any status from 200 to 299 confirms the event.
+    /// The URL that gets one POST for each event, or that of a subject of NATS.
     pub url: String,
     /// The token for `Authorization: Bearer`. A token with a space names its own scheme, and is sent as it is.
+    /// For NATS, it is the secret of any way to sign in.
     pub token: Option<String>,
     /// The CA of the receiver's certificate, in PEM. By default, each node uses its system's CAs.
     pub ca: Option<String>,
@@ -49,11 +51,17 @@ pub struct Webhook {
 pub type Webhooks = BTreeMap<String, Option<Webhook>>;
 
 impl Webhook {
-    /// The URL's scheme, host and port. Only these are shown, because paths and queries often hold a secret.
+    /// The part of the URL that holds no secret.
     pub fn origin(&self) -> String {
-        Url::parse(&self.url)
-            .map(|url| url.origin().ascii_serialization())
-            .unwrap_or_default()
+        WebhookSender::origin(&self.url)
+    }
+
+    /// Refuses a broker while a member could not deliver to it. Such a member would keep its events waiting.
+    pub fn require_support(&self, backend: &Backend) -> BackendResult<()> {
+        if WebhookSender::is_broker(&self.url) {
+            backend.require_level(LEVEL_OF_0_5)?;
+        }
+        Ok(())
     }
 
     pub fn backlog_max(&self) -> u64 {

@@ -13,7 +13,7 @@ use holdfast_objects::backend::configurations::BucketFeature;
 use holdfast_objects::buckets::defaults::set_first_defaults;
 use holdfast_objects::encryption::keyring::EncryptionKeys;
 use holdfast_objects::error::BackendResult;
-use holdfast_objects::features::events::webhooks;
+use holdfast_objects::features::events::webhooks::{self, WebhookSender};
 use holdfast_objects::server::Operator;
 use tracing::warn;
 
@@ -41,7 +41,7 @@ pub async fn apply_settings(config: &ServerConfig, node: &RunningNode) -> Backen
     }
     for (name, target) in &wanted.webhooks {
         let stored = webhooks::all(client).await?.remove(name).flatten();
-        let Some((url, token)) = target else {
+        let Some(target) = target else {
             if stored.is_some() {
                 webhooks::delete(client, operator, name).await?;
                 warn!(
@@ -52,11 +52,17 @@ pub async fn apply_settings(config: &ServerConfig, node: &RunningNode) -> Backen
             continue;
         };
         let stored = stored.unwrap_or_default();
-        // Keeps the webhook's other fields, because an operator may have set a CA or a limit.
+        // Keeps what no variable can give, because an operator may have set it: the limit, and the CA for HTTP.
+        let has_given_ca = WebhookSender::is_broker(&target.url);
         let webhook = webhooks::Webhook {
-            url: url.clone(),
-            token: token.clone(),
-            ..stored.clone()
+            url: target.url.clone(),
+            token: target.token.clone(),
+            ca: if has_given_ca {
+                target.ca.clone()
+            } else {
+                stored.ca.clone()
+            },
+            backlog_max: stored.backlog_max,
         };
         if webhook != stored || !webhooks::exists(client, name).await? {
             webhooks::set(client, operator, name, &webhook).await?;
