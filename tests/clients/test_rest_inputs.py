@@ -785,6 +785,12 @@ def _(op: str, name: str) -> None:
     assert "only the master key" in call(op, {"name": "share-links", name: True}).text
 
 
+@probe("replace_secret", "to_file")
+def _(op: str, name: str) -> None:
+    assert "can move to a file" in call(op, {"name": "share-links", name: "true"}).text
+    assert "no readable --master-key-file" in call(op, {"name": "master-key", name: "true"}).text
+
+
 def role(rights: Json) -> Json:
     return {"name": "probed", ".allows": {name[1:]: value for name, value in rights.items()}, ".trusts": ["user:alice"], ".duration_s_max": 777}
 
