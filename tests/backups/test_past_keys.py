@@ -4,6 +4,7 @@ import json
 import random
 import time
 from datetime import UTC, datetime, timedelta
+from urllib.parse import quote
 
 import grpc
 import pytest
@@ -182,7 +183,7 @@ def test_rest_grpc_and_the_commands_keep_the_time(site):
         return send(site, key, "GET", f"buckets/{BUCKET}{path}")
 
     assert (rest("/objects/changed").content, rest("/objects/new/ransom").status_code) == (b"good", 404)
-    for query in ("", f"?at={moment()}"):
+    for query in ("", f"?at={quote(moment())}"):
         listed = {one["key"]: one["size"] for one in rest(f"/objects{query}").json()["objects"]}
         assert listed == {"changed": 4, "kept": 4, "large": len(large), "old/deleted": 4}
     assert [(one["size"], one["latest"]) for one in rest("/versions?key=changed").json()["versions"]] == [(4, True)]

@@ -311,6 +311,10 @@ impl<'a> VersionHistory<'a> {
         key: &str,
     ) -> RequestResult<UndeletedObject> {
         let history = VersionHistory::open(backend, caller, bucket, KeyRange::Key(key), PAGE_ENTRIES_MAX).await?;
+        // A key that sees the past misses the markers that were written since, and would be told of a success.
+        if history.bucket.past_ms.is_some() {
+            return Err(caller.denied(bucket, WantedAction::delete(key)).into());
+        }
         history.require_versions()?;
         let (mut markers, mut next) = (Vec::new(), Some(VersionPosition::default()));
         let version = loop {
