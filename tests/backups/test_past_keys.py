@@ -18,6 +18,8 @@ from fixtures.contents import put, put_many, set_versioning
 from fixtures.site import Site
 from identity.rest_calls import client_of, credentials_of, new_user, policy, refusal, send, set_policy, status_at, temporary_key
 from past import BUCKET, DAY_S, SHORT_DAYS, environment_of, key_at, moment, request_at, versioned_bucket
+from test_replica_settings import address
+from test_replication import is_sent, replicate, wait_for
 
 soak = pytest.mark.soak
 one_node = pytest.mark.cluster(nodes=1, settings=SHORT_DAYS)
@@ -199,7 +201,7 @@ def test_rest_grpc_and_the_commands_keep_the_time(site):
     # `sync --delete` asks for a confirmed absence before it deletes a file.
     (site.work / "then/new").mkdir(parents=True)
     (site.work / "then/new/ransom").write_text("wrecked")
-    site.holdfast("sync", "--delete", "--yes", f"hf://{BUCKET}", "then", **environment_of(key))
+    site.holdfast("sync", "--delete", f"hf://{BUCKET}", "then", **environment_of(key))
     files = {str(path.relative_to(site.work / "then")): path.read_bytes() for path in (site.work / "then").rglob("*") if path.is_file()}
     assert files == {"changed": b"good", "kept": b"good", "large": large, "old/deleted": b"good"}
 
@@ -390,6 +392,30 @@ def test_a_restored_key_sees_the_same_past(site, new_site, archive):
     assert body(second.s3(), "changed") == b"wrecked"
     assert error_of(past.put_object, Key="kept")["Code"] == "AccessDenied"
     assert expiry_s(second, key) == expiry_s(site, key)
+
+
+@soak
+@one_node
+def test_an_imported_bucket_shows_its_past_once_the_import_has_ended(site, new_site):
+    then, second = wrecked(site), new_site(settings=SHORT_DAYS)
+    second.holdfast("remote", "set", "old", *site.store().remote_arguments(None))
+    second.holdfast("import", "old", "--yes", "--wait")
+    assert "is being imported" in send(second, None, "POST", "keys", request_at(then)).json()["message"]
+    second.holdfast("import", "finish", "--yes")
+    past = client_of(second, key_at(second, then))
+    assert (body(past, "changed"), names(past)) == (b"good", ["changed", "kept", "old/deleted"])
+
+
+@soak
+@one_node
+def test_a_replica_takes_no_copy_of_the_key_but_shows_its_own_past(site, new_site):
+    then, second = wrecked(site), new_site(settings=SHORT_DAYS)
+    replicate(site, second, BUCKET)
+    wait_for(site, is_sent)
+    copy = ["replication", "copy-settings", BUCKET, *address(second), "--yes", "--key", key_at(site, then)["access_key_id"]]
+    assert "sees the past" in site.holdfast(*copy, check=False).stderr
+    past = client_of(second, key_at(second, then))
+    assert (body(past, "changed"), names(past)) == (b"good", ["changed", "kept", "old/deleted"])
 
 
 @soak
