@@ -208,7 +208,7 @@ def test_the_disks_of_a_machine_outlast_outages_and_start_without_vault(vault, n
     assert_served_beyond_forgetting(machine)
     vault.start()
     wait_for_findings(machine, "vault_sealed", on=names)
-    assert machine.metrics()['holdfast_health_finding{kind="vault_sealed"}'] == 1
+    until(lambda: {value for series, value in machine.metrics().items() if 'kind="vault_sealed"' in series} == {1})
     assert "unseal Vault" in machine.holdfast("cluster", "status", check=False).stdout.replace("Unseal", "unseal")
     assert "Vault is sealed" in refusal(machine, "secret", "replace", "master-key")
     assert_served_beyond_forgetting(machine)
