@@ -731,7 +731,8 @@ class Operations(Transport):
         """Create an access key
 
         Only this response contains the secret. The id of a deleted key is refused, unless `reuse` is set. Needs an operator. A user's
-        key without a policy may create keys for that user, which expire no later than itself.
+        key without a policy may create keys for that user, which expire no later than itself. With a `boundary` of the kind
+        `SeesThePast`, the key reads one versioned bucket as it was at that time.
         """
         return self._json(Request(
             "POST", "/v1/keys", query={"reuse": reuse, "once": once, "minio_dialect": minio_dialect, "description": description}, json=body,
@@ -755,7 +756,8 @@ class Operations(Transport):
     def remove_key_policy(self, id: str) -> models.KeyChanged:
         """Remove the policy of an access key
 
-        The key also loses its boundary and its expiry. It may then do everything in every bucket whose policy does not deny it.
+        The key also loses its boundary and its expiry. It may then do everything in every bucket whose policy does not deny it. A key
+        that sees the past is refused.
         """
         return self._json(Request("DELETE", "/v1/keys/{}/policy", [id]))
 
@@ -1116,13 +1118,13 @@ class Operations(Transport):
         """
         return self._json(Request("GET", "/v1/secrets/fingerprints"))
 
-    def replace_secret(self, name: str, body: models.NewSecret | None = None) -> models.SecretReplaced:
+    def replace_secret(self, name: str, body: models.NewSecret | None = None, *, to_file: bool | None = None) -> models.SecretReplaced:
         """Replace a secret
 
         Takes some seconds. Every node and gateway then refuses the old value, and the sessions, grants and links that were made with
         it. Needs an operator.
         """
-        return self._json(Request("POST", "/v1/secrets/{}/replace", [name], json=body))
+        return self._json(Request("POST", "/v1/secrets/{}/replace", [name], query={"to_file": to_file}, json=body))
 
     def stats(self) -> models.Stats:
         """Get the load of a node
