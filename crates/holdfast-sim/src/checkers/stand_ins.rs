@@ -15,7 +15,9 @@ const RETURNS_MAX: u32 = 2;
 struct Refused {
     /// Whether a refusal has arrived since the write was last sent.
     is_fresh: bool,
-    /// How often the write was sent after a fresh refusal.
+    /// The most homes that a resent write has named.
+    homes_count: usize,
+    /// How often the write was sent after a fresh refusal, for no further home.
     returns: u32,
 }
 
@@ -46,7 +48,10 @@ impl Refusals {
             _ => return None,
         };
         let refused = self.0.get_mut(&(op, to)).filter(|_| !stands_for.is_empty())?;
-        refused.returns += u32::from(std::mem::take(&mut refused.is_fresh));
+        // A coordinator handles its replies in order. So each home whose refusal came first may still be given this stand-in.
+        let names_further_home = stands_for.len() > refused.homes_count.max(1);
+        refused.homes_count = refused.homes_count.max(stands_for.len());
+        refused.returns += u32::from(std::mem::take(&mut refused.is_fresh) && !names_further_home);
         (refused.returns > RETURNS_MAX)
             .then(|| format!("{from} keeps asking the full {to} to stand in for {stands_for:?}"))
     }
