@@ -55,6 +55,8 @@ pub(crate) struct ChunkRepairs {
     /// The earliest time at which each chunk's repair may be retried, in monotonic microseconds.
     not_before_us: BTreeMap<ChunkId, u64>,
     next_look_us: u64,
+    /// The last chunk whose repair was retried, so that chunks which cannot be repaired do not starve the others.
+    last_retried: Option<ChunkId>,
 }
 
 impl ChunkRepairs {
@@ -165,9 +167,12 @@ impl ChunkRepairOp {
     /// repair calls this again, so a long list is worked off without pauses.
     pub(crate) fn retry_damaged(step: &mut AntiEntropyStep<'_>) {
         let (repairs, chunks) = (&step.anti_entropy.chunk_repairs, step.chunks());
-        let due = chunks.pieces().damaged_pieces();
+        let (pieces, is_later) = (chunks.pieces(), |chunk: ChunkId| Some(chunk) > repairs.last_retried);
+        let later = pieces.damaged_pieces().filter(|(chunk, _)| is_later(*chunk));
+        let due = later.chain(pieces.damaged_pieces().filter(|(chunk, _)| !is_later(*chunk)));
         let due = due.filter(|(chunk, _)| repairs.is_due(step.now().mono_us, *chunk));
         for (chunk, piece) in Vec::from_iter(due.take(CHUNK_REPAIRS_MAX - repairs.in_flight.len())) {
+            step.anti_entropy.chunk_repairs.last_retried = Some(chunk);
             let (partition, op) = (chunk_partition(step.layout(), chunk), step.new_op());
             let id = PieceId {
                 partition,
@@ -225,8 +230,13 @@ impl ChunkRepairOp {
             "promise P8: a chunk has one repair at a time, and few chunks have one"
         );
         let is_repaired = matches!(outcome, MakeOutcome::Confirmed(_) | MakeOutcome::Unconfirmed);
-        // A source was down or busy, or a disk had an I/O error, so a retry may soon succeed.
-        if let MakeOutcome::Refused(Refusal::Overloaded | Refusal::Absent | Refusal::Io) = outcome {
+        // A retry may soon succeed if a source was down or busy, or if this disk or another had an I/O error.
+        let id = WantedPiece::of(header, self.piece).id;
+        if matches!(
+            outcome,
+            MakeOutcome::Refused(Refusal::Overloaded | Refusal::Absent | Refusal::Io)
+        ) || !is_repaired && step.chunks().pieces().is_doubted(id)
+        {
             let not_before_us = step.now().after_ms(RETRY_AWAY_MS);
             step.anti_entropy.chunk_repairs.end_incomplete(header.id, not_before_us);
         } else {

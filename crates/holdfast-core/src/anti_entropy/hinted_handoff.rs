@@ -54,8 +54,8 @@ const CONFIRM_WAIT_MS: u64 = 5_000;
 /// The state of the hinted handoff to one home that is kept between two scans of that home's hints.
 #[derive(Default)]
 pub(super) struct Handoff {
-    /// Whether the handoff's current scan has sent a hint. A hint does not count if it only waits to be readdressed
-    /// after a layout change (rule H2).
+    /// Whether the handoff's current scan has sent a hint. A hint that a home has confirmed does not count if it only
+    /// waits to be readdressed after a layout change (rule H2).
     has_sent: bool,
     /// The number of hints that handoff cannot remove: they are unreadable, or wait to be readdressed to new homes. A
     /// scan that ends without `has_sent` sets the number, and setting `has_sent` resets it to zero.
@@ -357,8 +357,9 @@ struct DeliverOp {
     /// The digest of the hinted record as it was sent, which shows whether the hint has changed since.
     sent: Digest,
     write: Option<ReplicaWrite>,
-    /// The member has the record, or is no longer its home. To send it again would change nothing.
-    is_settled: bool,
+    /// The member that is sent the record: `home`, or a present home once that has refused it.
+    receiver: NodeId,
+    is_confirmed: bool,
     /// When the hinted record was read, in Unix milliseconds, so that the message can expire (rule G2).
     content_ms: u64,
     timeout_us: u64,
@@ -375,7 +376,8 @@ impl DeliverOp {
             place,
             sent: Digest::default(),
             write: None,
-            is_settled: false,
+            receiver: home,
+            is_confirmed: false,
             content_ms: 0,
             timeout_us: 0,
         };
@@ -401,13 +403,17 @@ impl DeliverOp {
 
     fn send(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if let Some(write) = &self.write {
-            step.send(self.home, Message::Write(write.clone()), About::as_of(self.content_ms));
+            step.send(
+                self.receiver,
+                Message::Write(write.clone()),
+                About::as_of(self.content_ms),
+            );
         }
         Progress::Until(step.now().after_ms(RESEND_MS).min(self.timeout_us))
     }
 
     fn finish(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        let is_kept = self.is_settled && step.layouts().handover() == HandoverStage::Hints;
+        let is_kept = self.is_confirmed && step.layouts().handover() == HandoverStage::Hints;
         if self.write.is_some() && !is_kept {
             step.note_hint_sent(self.home);
         }
@@ -443,15 +449,31 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
     }
 
     fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
-        if let Message::WriteReply { result, .. } = message
-            && from == self.home
-        {
-            self.is_settled = matches!(result, Ok(_) | Err(Refusal::NotHome));
-            if let Ok(receipt) = result {
-                let _ = step
-                    .hints_mut()
-                    .strike_off(&self.place, self.home, self.sent, &receipt.context);
+        match message {
+            _ if from != self.receiver => return Progress::Until(step.now().after_ms(RESEND_MS).min(self.timeout_us)),
+            Message::WriteReply {
+                result: Ok(receipt), ..
+            } => {
+                self.is_confirmed = true;
+                if from == self.home {
+                    let _ = step
+                        .hints_mut()
+                        .strike_off(&self.place, self.home, self.sent, &receipt.context);
+                }
             }
+            // A damaged table may hide the bucket's N, so that the hint cannot be readdressed. It would then keep the rows
+            // from being set aside for ever (rule R3). The first member of the list is a home with every N.
+            Message::WriteReply {
+                result: Err(Refusal::NotHome),
+                ..
+            } if from == self.home && step.anti_entropy.damage.is_lasting() => {
+                let mut members = step.layout().preference_list(self.place.partition);
+                if let Some(first) = members.find(|node| ![step.me(), self.home].contains(node)) {
+                    self.receiver = first;
+                    return self.send(step);
+                }
+            }
+            _ => {}
         }
         self.finish(step)
     }
@@ -469,7 +491,7 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
     }
 
     fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, node: NodeId) -> Progress {
-        if node == self.home {
+        if node == self.receiver {
             return self.finish(step);
         }
         Progress::Until(step.now().after_ms(RESEND_MS).min(self.timeout_us))

@@ -277,7 +277,7 @@ fn a_piece_with_a_transient_io_error_is_read_again_when_its_rebuild_fails() {
 #[test]
 fn one_retry_clears_all_pieces_whose_io_errors_were_transient() {
     let (mut cluster, [a, b, c]) = copied::<3>(None);
-    let chunks = Vec::from_iter((1..=20).map(first_chunk_of));
+    let chunks = Vec::from_iter((1..=40).map(first_chunk_of));
     chunks.iter().for_each(|id| write_as(&mut cluster, a, *id, body()));
     [b, c].into_iter().for_each(|at| cluster.isolate(at));
     cluster.failing_chunks = vec![a];
@@ -465,6 +465,7 @@ fn a_table_goes_aside_although_a_refused_hint_cannot_be_redirected() {
 }
 
 fn set_table_aside_beside_hint(is_still_home: bool) {
+    let brings_row = |message: &Message| matches!(message, Message::Write(_) | Message::ReadReply { .. });
     let (mut cluster, _) = copied::<4>(None);
     // The founding layout has no handover.
     cluster.change(0, wait_minutes(60)).expect("chosen");
@@ -491,7 +492,6 @@ fn set_table_aside_beside_hint(is_still_home: bool) {
     restart_without(&mut cluster, d, &[c]);
     if !is_still_home {
         // All members but the stand-in learn that the bucket has only two homes.
-        let brings_row = |message: &Message| matches!(message, Message::Write(_) | Message::ReadReply { .. });
         cluster.delay(move |_, to, message| to == d && brings_row(message));
         [a, b].into_iter().for_each(|at| cluster.join(at, c));
         let entry = RegistryEntry::Bucket(bucket("two", BucketSettings { n: 2, ..settings }));
@@ -509,6 +509,12 @@ fn set_table_aside_beside_hint(is_still_home: bool) {
     let hint = cluster.nodes[d].1.get(Space::Hints, &place.row_key());
     assert!(matches!(hint, Ok(Some(_))));
     cluster.nodes[d].1.has_damaged_table = true;
+    if !is_still_home {
+        // The hint might be the write's only copy, so the rows stay until a present home has confirmed it.
+        cluster.delay(move |from, to, message| (to == d || (from, to) == (d, a)) && brings_row(message));
+        assert!(!asks_to_set_rows_aside(&mut cluster));
+        cluster.delay(move |_, to, message| to == d && brings_row(message));
+    }
     assert!(asks_to_set_rows_aside(&mut cluster));
     assert_eq!(cluster.put_aside, [d].into());
     let holder = if is_still_home { c } else { a };
