@@ -209,6 +209,15 @@ impl<'a> VersionHistory<'a> {
 
     /// Plans the rewind of one page. Fails if versioning is suspended, because a rewind would then overwrite objects.
     pub async fn page_to_rewind(&self, to_ms: u64, after: &str, count_max: u32) -> RequestResult<PlannedRewind> {
+        // Such a key would compare the past with itself, and report that nothing needs to change.
+        if self.bucket.past_ms.is_some() {
+            return Err(RequestError::refused(
+                StatusCode::FORBIDDEN,
+                "denied",
+                "a key that sees the past cannot rewind a bucket",
+                "use an ordinary key",
+            ));
+        }
         if self.bucket.settings.versioning == Versioning::Suspended {
             return Err(RequestError::refused(
                 StatusCode::CONFLICT,

@@ -99,7 +99,8 @@ fn nothing_left(uri: &HfUri) -> Failure {
     Failure::new(
         format!("{uri} has no deleted version that could come back"),
         format!(
-            "see what is left with `holdfast ls --versions -r {}`; a folder needs -r",
+            "see what is left with `holdfast ls --versions -r {}`; a folder needs -r, and a key that sees the past misses \
+             later deletions",
             uri.quoted()
         ),
     )
