@@ -72,7 +72,7 @@ def test_bad_settings_are_refused_by_their_cause_and_no_secret_is_shown(site):
         (f"nats://ann:1/{SECRET}@{at}/a", {}, "%2F"),
         (f"nats://ann:{SECRET}@{at}/a", {"token": SECRET}, "second secret"),
         (f"nats://{at}/a", {"token": DAMAGED_SEED}, "seed is damaged"),
-        (f"nats://{at}/a", {"token": f"-----BEGIN PRIVATE KEY-----\n{SECRET}"}, "client certificates are not supported"),
+        (f"nats://{at}/a", {"token": f"-----BEGIN CERTIFICATE-----\n{SECRET}"}, "client certificates are not supported"),
         (f"tls://{at}/a", {"ca": "none"}, "no certificate in PEM"),
         (f"kafka://{at}/a", {}, "nats://"),
     ):

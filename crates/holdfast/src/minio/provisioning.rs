@@ -176,9 +176,18 @@ pub fn turn_off_unusable_webhooks(
     for name in untrimmed.keys().filter(|name| is_switch(name)) {
         let mut alone = MinioVariables(variables.0.clone());
         (alone.0).retain(|other, _| other == name || !is_switch(other));
-        if let Err(failure) = webhooks(&mut alone, &mut Vec::new()) {
+        let Err(failure) = webhooks(&mut alone, &mut Vec::new()) else {
+            continue;
+        };
+        if name.starts_with(WEBHOOK) {
             warnings.push(format!("{}, so it counts as off", failure.what));
             variables.0.insert(name.clone(), "off".to_owned());
+        } else {
+            // A file of credentials may be missing for a moment, and `off` would delete the waiting events.
+            warnings.push(format!("{}, so its variables are ignored", failure.what));
+            variables_of_target(name)
+                .iter()
+                .for_each(|variable| drop(variables.take(variable)));
         }
     }
 }

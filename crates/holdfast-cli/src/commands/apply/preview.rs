@@ -117,7 +117,8 @@ fn field_lines(entry: &EntryDifference, field: &FieldSpec) -> Vec<String> {
         let url = new.as_str().filter(|_| matches!(field.kind, FieldKind::SecretUrl));
         let origin = url
             .and_then(|url| reqwest::Url::parse(url).ok())
-            .map(|url| url.origin());
+            .map(|url| url.origin())
+            .filter(|origin| origin.is_tuple());
         let shown = origin.map_or("(secret)".to_owned(), |origin| {
             format!("{}/…", origin.ascii_serialization())
         });

@@ -8,7 +8,9 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_s3::configuration::ConfigurationKind;
-use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRule, NotificationRules, unsupported_event};
+use holdfast_s3::configuration::notification::{
+    FORMER_NATS_RECEIVER, NOTIFICATION, NotificationRule, NotificationRules, unsupported_event,
+};
 use holdfast_s3::error::ErrorCode::InvalidArgument;
 use holdfast_s3::sts::is_name;
 use tracing::warn;
@@ -20,8 +22,6 @@ use crate::error::BackendResult;
 /// The bucket setting that lists the webhooks which get AWS's message format although their rule has a MinIO ARN, as in
 /// release 0.2.0, because their receivers expect it. Without the setting, all stored rules are that old.
 pub(crate) const AWS_FORM_SETTING: &str = "notification-aws-form";
-/// The webhook that releases before 0.5.0 took every ARN of the form `arn:minio:sqs::ID:nats` to name.
-const FORMER_NATS_RECEIVER: &str = "nats";
 
 /// Validates a notification configuration before it is stored, and ignores other kinds of configuration. Without
 /// `checks_destinations`, a rule may name a webhook that is added later.

@@ -262,7 +262,13 @@ fn acknowledgement(status: Option<u16>, body: &[u8]) -> Option<Result<(), NatsEr
         let why = reply["error"]["description"].as_str().unwrap_or_default();
         return Some(Err(NatsError::NotStored(frames::quoted(why))));
     }
-    reply["seq"].is_u64().then_some(Ok(()))
+    // A replicated stream may answer a repeat with 0 while it has only noted the id. An election can still drop that message.
+    match reply["seq"].as_u64()? {
+        0 => Some(Err(NatsError::NotStored(
+            "it knows the id, but has not stored it".to_owned(),
+        ))),
+        _ => Some(Ok(())),
+    }
 }
 
 #[cfg(test)]
@@ -282,6 +288,8 @@ mod tests {
         ] {
             assert_eq!(acknowledgement(None, body.as_bytes()), expected, "{body}");
         }
+        let only_noted = acknowledgement(None, br#"{"stream":"s","seq":0,"duplicate":true}"#);
+        assert!(matches!(only_noted, Some(Err(NatsError::NotStored(_)))));
         assert_eq!(acknowledgement(Some(503), b""), Some(Err(NatsError::NoStream)));
     }
 }

@@ -1,7 +1,9 @@
 //! Finds the changes of a bucket that the cluster would refuse.
 
 use holdfast_client::types::versions::VersioningState;
-use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRules};
+use holdfast_s3::configuration::notification::{
+    FORMER_NATS_RECEIVER, NOTIFICATION, NotificationRule, NotificationRules,
+};
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::limits::LOCKED_COPIES_MIN;
@@ -41,11 +43,23 @@ impl EntryCheck<'_> {
             };
             if let Some(NotificationRules(rules)) = parsed.downcast_ref() {
                 for rule in rules {
-                    self.lasting_reference(kind.name, old != new, Section::Webhooks, &rule.webhook);
+                    self.lasting_reference(kind.name, old != new, Section::Webhooks, self.receiver_of(rule));
                 }
             } else if let Some(rules) = parsed.downcast_ref::<ReplicationRules>() {
                 self.lasting_reference(kind.name, old != new, Section::Remotes, &rules.remote);
             }
+        }
+    }
+
+    /// The webhook that gets a rule's events, as the server chooses it.
+    fn receiver_of<'r>(&self, rule: &'r NotificationRule) -> &'r str {
+        let live = self.live.sections.get(&Section::Webhooks);
+        let has_former = self.exists(Section::Webhooks, FORMER_NATS_RECEIVER)
+            || live.is_some_and(|all| all.contains_key(FORMER_NATS_RECEIVER));
+        if rule.has_nats_arn && has_former && !self.exists(Section::Webhooks, &rule.webhook) {
+            FORMER_NATS_RECEIVER
+        } else {
+            &rule.webhook
         }
     }
 
