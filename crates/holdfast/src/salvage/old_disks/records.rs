@@ -73,8 +73,9 @@ pub async fn offer_records(
                 SalvageOutcome::Undecryptable(bucket) => {
                     report.list(ObjectFinding::Undecryptable, &name_of(bucket, &offer))?;
                 }
-                SalvageOutcome::LacksBucket if let Some(bucket) = old_buckets.get(&offer.place.bucket) => {
-                    report.list(ObjectFinding::WithoutBucket, &name_of(bucket.clone(), &offer))?;
+                SalvageOutcome::LacksBucket if old_buckets.contains_key(&offer.place.bucket) => {
+                    let bucket = old_buckets[&offer.place.bucket].clone();
+                    report.list(ObjectFinding::WithoutBucket, &name_of(bucket, &offer))?;
                 }
                 other => report.note_record_outcome(&other),
             }
