@@ -1,5 +1,6 @@
-"""The witness runs within 256 MiB, also on another architecture. Under qemu, the emulator's own memory counts too.
+"""The witness runs within 256 MiB, also on another architecture.
 
+Under qemu, the emulator's memory counts too, except for its translated code.
 Only the witness runs `--binary` if `--native-binary` names a program for the servers. They then send faster than it can store.
 """
 
