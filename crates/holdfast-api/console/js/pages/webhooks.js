@@ -16,7 +16,7 @@ import { say } from "../notice.js";
 /** @type {(webhook: Webhook | undefined) => Editor} */
 function editor(webhook) {
   const name = text("Name", { ...NAME_RULE, value: webhook?.name, readonly: Boolean(webhook) });
-  const url = text("URL", { inputmode: "url", required: true, placeholder: webhook?.origin, hint: "It gets one POST for each event. For NATS: nats://USER@HOST:4222/SUBJECT, or tls://" });
+  const url = text("URL", { inputmode: "url", required: true, placeholder: webhook?.origin, hint: "It gets one POST for each event. For NATS, use the scheme nats or tls, and the subject as the path" });
   const lossy = h("p", { role: "status", hidden: true }, "Without JetStream, NATS keeps nothing: an event is lost if no subscriber listens, or if the server fails.");
   url.input.addEventListener("input", () => (lossy.hidden = !url.value().includes("jetstream=off")));
   const token = secret("Bearer token", { hint: "Optional. For NATS: the password, a token, an NKey seed, or a credentials file's text" });

@@ -3,7 +3,8 @@
 //! A server may have far more chunks in flight than fit into the queue of a witness that stands in for the other server
 //! (rule W3). To fail those uploads would waste their stored chunks, and their clients would only send them again. So a
 //! refused chunk is repeated, and after a refusal only a few chunks are in flight, in the order of their arrival. A
-//! waiting chunk keeps its memory, so the wait reaches its client as backpressure.
+//! waiting chunk keeps its memory, so the wait reaches its client as backpressure. Once the refusals have stopped, the
+//! turns grow until no chunk waits. Only then do new chunks go without a turn, or they would starve those that wait.
 //!
 //! **Weak**: one full queue slows all uploads of this process for some seconds, also those that do not need that disk.
 
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use holdfast_core::wire::request::{Answer, WriteFault};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long a chunk may take to be synced on a quorum, including all waits and repetitions.
@@ -20,21 +21,34 @@ const CHUNK_DEADLINE: Duration = Duration::from_secs(60);
 const PATIENCE: Duration = Duration::from_secs(45);
 /// The chunks in flight after a refusal. They keep a disk busy, and are a quarter of a witness's queue.
 const TURNS: usize = 4;
-/// How long after a refusal new chunks wait for a turn.
+/// How long after a refusal the turns do not grow.
 const LIMITED_FOR: Duration = Duration::from_secs(5);
 /// The pause before a refused chunk is sent again.
 const PAUSE: Duration = Duration::from_millis(500);
 
+#[derive(Default)]
+struct Limit {
+    refused: Option<Instant>,
+    /// The turns beyond [`TURNS`].
+    added_count: usize,
+}
+
+impl Limit {
+    fn holds(&self) -> bool {
+        self.refused.is_some_and(|at| at.elapsed() < LIMITED_FOR)
+    }
+}
+
 /// Limits the chunks that this process has in flight, after one was refused as overloaded.
 pub(super) struct ChunkBackoff {
-    refused: Mutex<Option<Instant>>,
+    limit: Mutex<Limit>,
     turns: Semaphore,
 }
 
 impl ChunkBackoff {
     pub(super) fn new() -> Self {
         Self {
-            refused: Mutex::new(None),
+            limit: Mutex::default(),
             turns: Semaphore::new(TURNS),
         }
     }
@@ -48,7 +62,7 @@ impl ChunkBackoff {
     ) -> Option<Answer> {
         let begun = Instant::now();
         let mut turn = None;
-        let mut needs_turn = self.refused.lock().is_some_and(|at| at.elapsed() < LIMITED_FOR);
+        let mut needs_turn = self.limit.lock().holds() || self.turns.available_permits() == 0;
         loop {
             if needs_turn && turn.is_none() {
                 turn = Some(timeout_at(begun + PATIENCE, self.turns.acquire()).await.ok()?.ok()?);
@@ -58,10 +72,34 @@ impl ChunkBackoff {
             }
             match attempt(CHUNK_DEADLINE.saturating_sub(begun.elapsed()).as_millis() as u32).await {
                 Some(Answer::WriteFailed(error)) if error.fault == WriteFault::Overloaded => {}
-                answer => return answer,
+                answer => {
+                    if let Some(turn) = turn {
+                        self.end_turn(turn);
+                    }
+                    return answer;
+                }
             }
-            (*self.refused.lock(), needs_turn) = (Some(Instant::now()), true);
+            self.note_refusal();
+            needs_turn = true;
             sleep(PAUSE).await;
+        }
+    }
+
+    fn note_refusal(&self) {
+        let mut limit = self.limit.lock();
+        limit.refused = Some(Instant::now());
+        limit.added_count -= self.turns.forget_permits(limit.added_count);
+    }
+
+    /// Passes a turn on. After a refusal an added turn ends instead, and without refusals a second one is added.
+    fn end_turn(&self, turn: SemaphorePermit<'_>) {
+        let mut limit = self.limit.lock();
+        if limit.holds() && limit.added_count > 0 {
+            limit.added_count -= 1;
+            turn.forget();
+        } else if !limit.holds() && self.turns.available_permits() == 0 {
+            limit.added_count += 1;
+            self.turns.add_permits(1);
         }
     }
 }
