@@ -140,6 +140,8 @@ fn a_server_that_returns_during_a_write_does_not_get_its_single_copy() {
     }
 
     cluster.loses = |_, to, message| to == 0 && matches!(message, Message::WriteChunk { .. });
+    // The chunk is sent again every 5 s, so the usual deadline would end with the second repetition.
+    cluster.deadline_ms = 30_000;
     cluster.begin(1, witness, chunk_write(0));
     absent.iter().for_each(|at| cluster.join(*at, witness));
     cluster.pass_ms(7_000);
