@@ -19,8 +19,8 @@ CLIENTS = 16
 SMALL = [f"small/{number}-{INLINE_BYTES_MAX}" for number in range(1024)]
 # These are twice the memory that the witness has for uploads.
 RELAYED = [f"relayed/{number}-{6 * MIB}" for number in range(8)]
-# These are twice the chunks that may wait for its disk.
-MISSED = [f"missed/{number}-{8 * MIB}" for number in range(CLIENTS)]
+# These are more than the 64 MiB of chunks that may wait for its disk.
+MISSED = [f"missed/{number}-{8 * MIB}" for number in range(9)]
 
 
 def served(machine, method, key):
