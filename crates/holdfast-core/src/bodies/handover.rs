@@ -125,7 +125,7 @@ impl ChunkWalk {
 impl<'a> ChunkPage<'a> {
     fn add(&mut self, step: &ReplicaStep<'a>, chunk: StoredChunk) {
         let placement = Placement::of_header(step.buckets(), &chunk.header);
-        // An only home reads its copy before it confirms it, which only the handover of pieces can wait for (rule E6).
+        // A chunk's only home must verify its copy on disk first (rule E6). `PieceHandover` can wait for that read.
         let verifies = |home: NodeId| {
             home != step.me() && !step.layout().is_joint() && step.membership().is_known_to_have(home, LEVEL_OF_0_5)
         };

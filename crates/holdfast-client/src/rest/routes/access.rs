@@ -122,7 +122,7 @@ impl RestClient {
             .await
     }
 
-    /// Replaces the master key by the first key in the nodes' key files, although they have a Vault.
+    /// Moves the master key out of Vault: the first key in the nodes' key files becomes the new master key.
     pub async fn move_master_key_to_file(&self, new: &NewSecret) -> Result<RestAnswer<SecretReplaced>, Error> {
         let call = Call::new(Method::POST, &["secrets", "master-key", "replace"]);
         self.ask(call.query(&[("to_file", "true")]).json(new)).await

@@ -140,7 +140,7 @@ impl RunningNode {
     }
 }
 
-/// Why a join waits for a member's format level. Gossip knows no `level` yet of a node that has joined a moment ago.
+/// The message for a join that waits for a member's format level. `level` is `None` until that member has gossiped.
 fn awaited_level(name: &str, level: Option<u16>) -> String {
     if level.is_some_and(|level| level < FORMAT_LEVEL) {
         format!("member {name} runs an earlier release; upgrade it")
@@ -339,7 +339,7 @@ impl Admitter for AdmittingMember {
 mod tests {
     use super::*;
 
-    /// A witness that joined together with a server was told to upgrade that server, which had only not gossiped yet.
+    /// Regression: a joining witness was told to upgrade a new server, whose format level gossip had not reported yet.
     #[test]
     fn only_a_member_that_has_reported_an_earlier_release_must_be_upgraded() {
         let asks_for_upgrade = |level| awaited_level("b", level).contains("upgrade");

@@ -43,7 +43,7 @@ impl EncryptionKeys {
             Ok(self.rewrap(&new, replacement.gives_up).await?)
         };
         let replaced = replacing.await;
-        // The staged key of a concurrent replacement stays. One that a failure leaves behind wraps nothing.
+        // Remove only our own staged key, not a concurrent replacement's. A leftover one is harmless: it wraps no key.
         let unstage = |staged: Option<&Arc<str>>| staged.filter(|staged| **staged != label).cloned();
         let _ = self.client.change_setting(STAGED_KEY, unstage).await;
         replaced

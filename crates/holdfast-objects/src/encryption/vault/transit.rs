@@ -39,7 +39,7 @@ pub struct VaultSettings {
     pub key: String,
     pub namespace: Option<String>,
     pub token_file: PathBuf,
-    /// The only authority to trust, in PEM. `None` trusts those of the system.
+    /// A PEM file with the CA that must have signed Vault's certificate. `None` uses the system's CAs.
     pub ca_file: Option<PathBuf>,
     /// The time between two checks, of which the other waits are multiples. Only tests shorten it.
     pub check_every: Duration,

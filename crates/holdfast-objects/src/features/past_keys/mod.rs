@@ -27,7 +27,7 @@ use crate::error::{RequestError, RequestResult};
 /// A view must be five minutes old. That is a share of the lifecycle day, so that tests shorten both with one setting.
 const SETTLING_TIMES_PER_DAY: u64 = 24 * 12;
 
-/// If a new key sees the past, checks its view against the bucket and the rights of its creator, and sets its expiry.
+/// Validates a new key's `PastView`, if any, against the bucket and the creator's rights, and sets the key's expiry.
 pub async fn admit(backend: &Backend, creator: &Caller, key: &mut AccessKey) -> RequestResult<()> {
     let Some(view) = view_of(key) else { return Ok(()) };
     backend.require_level(LEVEL_OF_0_5)?;

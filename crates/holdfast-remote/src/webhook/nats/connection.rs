@@ -89,7 +89,7 @@ impl Connection {
         if info["headers"] != true {
             return Err(NatsError::Settings("the server takes no headers, which needs NATS 2.2"));
         }
-        // Protocol 0 asks for no news of other servers.
+        // With `protocol: 0`, the server sends no INFO updates about the other servers of its cluster.
         let mut options = json!({
             "name": "holdfast", "lang": "rust", "version": env!("CARGO_PKG_VERSION"), "protocol": 0, "verbose": false,
             "pedantic": false, "tls_required": has_tls, "headers": true, "no_responders": true,

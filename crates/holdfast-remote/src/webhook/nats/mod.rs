@@ -218,7 +218,7 @@ impl Session<'_> {
             let inbox = &self.connection.inbox;
             format!("HPUB {subject} {inbox}.{number} {header_bytes} {bytes}\r\n{headers}{body}\r\n")
         } else {
-            // A server works in order, so its PONG follows any error about the message.
+            // NATS handles commands in order, so a PONG without an earlier `-ERR` confirms this message.
             format!("HPUB {subject} {header_bytes} {bytes}\r\n{headers}{body}\r\nPING\r\n")
         };
         let deadline = Instant::now() + CONFIRM_WITHIN;
@@ -229,7 +229,7 @@ impl Session<'_> {
     async fn receive(&mut self, frame: Frame) -> Result<(), NatsError> {
         let (answered, outcome) = match frame {
             Frame::Ping => return self.connection.write("PONG\r\n").await,
-            // An error names no message. All have the same subject and user, so it holds for all.
+            // `-ERR` does not identify a message. All in flight share their subject and user, so they all fail.
             Frame::Error(why) => return Err(NatsError::Refused(why)),
             Frame::Pong if !self.url.has_jetstream => (self.in_flight.pop_first().map(|(_, it)| it), Ok(())),
             Frame::Reply { subject, status, body } if self.url.has_jetstream => {

@@ -51,7 +51,7 @@ impl EntryCheck<'_> {
         }
     }
 
-    /// The webhook that gets a rule's events, as the server chooses it.
+    /// The webhook of a notification rule. Like the server, this falls back from `ID.nats` to the webhook `nats`.
     fn receiver_of<'r>(&self, rule: &'r NotificationRule) -> &'r str {
         let live = self.live.sections.get(&Section::Webhooks);
         let has_former = self.exists(Section::Webhooks, FORMER_NATS_RECEIVER)
