@@ -296,7 +296,7 @@ pub fn layout(layout: &Layout) -> String {
         Some(format!("n{number} {role:?}{kind}{cover}"))
     });
     let state = if layout.is_joint() { "joint" } else { "settled" };
-    let codes = if layout.has_codes() {
+    let codes = if layout.handles_pieces() {
         let choices: Vec<_> = layout.code_choices().collect();
         let (default, conversion) = (layout.default_code(), layout.conversion());
         format!(

@@ -112,7 +112,7 @@ impl ReadChunkOp {
         if !self.asked.is_empty() {
             return Progress::Until(self.deadline_us);
         }
-        if step.layout().has_codes() {
+        if step.layout().handles_pieces() {
             ReadStripeOp::spawn(step, self.origin, self.deadline_us, &self.read);
             return Progress::Done;
         }

@@ -93,7 +93,7 @@ pub(crate) fn held_pieces(step: &ReplicaStep<'_>, partition: Partition, chunk: C
 /// compared their chunks with it.
 pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
     let is_refilling = step.chunks().pieces().refilled_by.is_some() || step.disk().trust().is_filling();
-    if !step.layout().has_codes() && !is_refilling {
+    if !step.layout().handles_pieces() && !is_refilling {
         return;
     }
     let (work, mut batch) = (step.chunks().pieces(), Batch::default());
@@ -138,7 +138,7 @@ fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<
     // Do not wait for a member before 0.4.0, which reports its comparisons only in a cluster with erasure codes.
     let never_reports = |node| {
         let facts = step.membership().gossip.facts_of(node);
-        !step.layout().has_codes() && facts.is_some_and(|facts| facts.format_level < LEVEL_OF_0_4)
+        !step.layout().handles_pieces() && facts.is_some_and(|facts| facts.format_level < LEVEL_OF_0_4)
     };
     let is_done = |node: &NodeId| *node == step.me() || members.contains(node) || never_reports(*node);
     let awaited = holders.filter(|node| !is_done(node));

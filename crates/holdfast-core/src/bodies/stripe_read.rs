@@ -33,7 +33,7 @@ impl ReadStripeOp {
     /// Whether a chunk is more likely to be fragments than copies.
     pub(crate) fn suits(step: &ReplicaStep<'_>, read: &ReadChunk) -> bool {
         let layout = step.layout();
-        layout.has_codes()
+        layout.handles_pieces()
             && (placement_of(step, read).code().is_some() || layout.is_converting_in(chunk_partition(layout, read.id)))
     }
 

@@ -107,7 +107,7 @@ impl WriteStripeOp {
         deadline_ms: u32,
         write: WriteChunk,
     ) -> Option<WriteChunk> {
-        if !step.layout().has_codes() {
+        if !step.layout().handles_pieces() {
             return Some(write);
         }
         let header = header_of(step, &write);

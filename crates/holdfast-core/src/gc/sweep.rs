@@ -213,7 +213,7 @@ impl SweepOp {
         let has_passed = has_passed(step);
         // Without codes, a home of release 0.4.0 confirms a damaged copy, so a stand-in would drop its good one (rule E6).
         let are_upgraded = step.membership().are_all_known_to_have(step.layout(), LEVEL_OF_0_5);
-        let may_list_strays = step.layout().has_codes() || are_upgraded;
+        let may_list_strays = step.layout().handles_pieces() || are_upgraded;
         for StoredChunk { header, pieces } in chunks {
             let (partition, id, deadline_ms) = (header.partition, header.id, header.commit_deadline_ms);
             // While a partition's pieces are moving, the sweep leaves its strays to the handover.

@@ -176,12 +176,6 @@ impl Layout {
         self.codes.is_some()
     }
 
-    /// The same as [`Self::handles_pieces`]. It is also true beside a witness, where there is no code.
-    #[must_use]
-    pub const fn has_codes(&self) -> bool {
-        self.handles_pieces()
-    }
-
     /// Whether disks may hold fragments. Beside a witness they hold none, once the last code has been converted.
     #[must_use]
     pub fn may_hold_fragments(&self) -> bool {

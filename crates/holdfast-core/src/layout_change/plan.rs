@@ -75,7 +75,7 @@ pub(crate) fn plan(
         _ => None,
     });
     match newcomers.find(is_older) {
-        Some(older) if next.has_codes() || level >= LEVEL_OF_0_5 => Err(LayoutRefusal::NeedsUpgrade(older)),
+        Some(older) if next.handles_pieces() || level >= LEVEL_OF_0_5 => Err(LayoutRefusal::NeedsUpgrade(older)),
         _ => Ok(next),
     }
 }

@@ -20,7 +20,7 @@ pub(crate) fn code_facts(
         planted,
         ..CodeFacts::default()
     };
-    if layout.has_codes() {
+    if layout.handles_pieces() {
         let live: BTreeSet<_> = facts.buckets.iter().map(|row| row.id).collect();
         let known = registry.all_bucket_settings().map(|row| row.id);
         let known = known.chain(registry.past_buckets().into_keys());

@@ -59,7 +59,7 @@ impl Membership {
         if facts.is_damaged && is_lacked(LEVEL_OF_0_5) {
             (facts.is_damaged, facts.is_refilling) = (false, true);
         }
-        facts.is_refilling = facts.is_refilling && (layout.has_codes() || !is_lacked(LEVEL_OF_0_4));
+        facts.is_refilling = facts.is_refilling && (layout.handles_pieces() || !is_lacked(LEVEL_OF_0_4));
         self.gossip.set_piece_facts(facts);
     }
 

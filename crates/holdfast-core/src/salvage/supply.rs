@@ -59,7 +59,7 @@ impl SupplyTask {
     /// rejected in a cluster without codes, whose members may be unable to read them (rule E10).
     fn is_well_formed(&self, step: &ReplicaStep<'_>, body: &PieceBody) -> bool {
         let (length, block_bytes) = (self.header.length, step.config().block_bytes);
-        (body.piece == Piece::Copy || step.layout().has_codes())
+        (body.piece == Piece::Copy || step.layout().handles_pieces())
             && body.bytes.len() == body.piece.length(length, block_bytes) as usize
             && body.checksums.of_piece(body.piece, length, block_bytes).is_some()
     }

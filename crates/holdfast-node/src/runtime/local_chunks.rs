@@ -69,7 +69,7 @@ pub(super) fn spawn_piece_read(inner: &Weak<Inner>, token: ChunkToken, range: Pi
 
 /// The stripe of a chunk and its slots, or `None` if the layout stores the chunk as copies.
 fn stripe_of<'a>(layout: &'a Layout, read: &ReadChunk) -> Option<(Stripe, Placement<'a>)> {
-    let chunk_length = read.chunk_length.filter(|_| layout.has_codes())?;
+    let chunk_length = read.chunk_length.filter(|_| layout.handles_pieces())?;
     let placement = Placement::of_chunk(layout, read.id, read.settings.copies()).with_length(chunk_length, BLOCK_BYTES);
     let stripe = Stripe {
         code: placement.code()?,

@@ -152,7 +152,7 @@ pub fn check_nothing_left(
         .partitions()
         .flat_map(|partition| store.chunks(partition, None, usize::MAX).unwrap_or_default())
         .map(|chunk| chunk.header)
-        .filter(|_| !node.layout().has_codes());
+        .filter(|_| !node.layout().handles_pieces());
     let left = chunks.find(|chunk| is_stray(chunk.partition, chunk.owner.bucket) && !was_hinted(chunk.id))?;
     Some(format!("still holds chunk {:?}", left.id))
 }

@@ -87,7 +87,7 @@ impl World {
         let (of, node) = (&self.members[member], self.node_of(member)?);
         let (layout, registry) = (node.layout(), node.registry());
         // A layout with a witness counts as having codes, even in a run without any.
-        let mut offers = (handover.offers.iter()).filter(|_| !layout.has_codes() || !self.has_codes());
+        let mut offers = (handover.offers.iter()).filter(|_| !layout.handles_pieces() || !self.has_codes());
         offers.find_map(|(chunk, offered)| {
             let header = of
                 .disk

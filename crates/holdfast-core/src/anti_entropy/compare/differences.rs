@@ -128,7 +128,7 @@ impl CompareOp {
             }
         }
         let found = (self.tasks.len() - tasks) as u64;
-        if what == ComparisonSubject::Chunks && step.layout().has_codes() {
+        if what == ComparisonSubject::Chunks && step.layout().handles_pieces() {
             let chunks = self.tasks.drain(tasks..).filter_map(|task| match task {
                 Task::PushChunk(partition, id) => Some((partition, id)),
                 _ => None,

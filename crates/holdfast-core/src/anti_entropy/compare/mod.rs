@@ -270,7 +270,7 @@ impl CompareOp {
         // Skip chunks during a handover, or every home would send a new home the chunks that the handover is sending. A
         // conversion takes weeks, so it pauses comparisons only in the partitions of its step (rule E9).
         let layout = step.layout();
-        let is_only_converting = layout.has_codes() && !layout.is_moving_chunks();
+        let is_only_converting = layout.handles_pieces() && !layout.is_moving_chunks();
         if !layout.is_joint() && !is_only_converting && step.layouts().handover() != HandoverStage::Done {
             return false;
         }
@@ -429,7 +429,8 @@ impl CompareOp {
             }
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
             step.anti_entropy.deliveries.chunks_compared(self.peer, self.begun_us);
-            let can_read = step.layout().has_codes() || step.membership().is_known_to_have(self.peer, LEVEL_OF_0_4);
+            let can_read =
+                step.layout().handles_pieces() || step.membership().is_known_to_have(self.peer, LEVEL_OF_0_4);
             if self.precedes_deliveries || step.anti_entropy.deliveries.are_awaited(step.replica(), self.peer) {
                 step.anti_entropy.unreported.insert(self.peer);
             } else if can_read && !self.may_skip_step {

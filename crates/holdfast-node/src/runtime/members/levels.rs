@@ -33,7 +33,7 @@ pub(in crate::runtime) fn is_row_of_versions(space: Space, key: &[u8], value: &[
 /// Makes earlier releases refuse the store once the layout has had a code (rule E10), or a witness, whose chunks are
 /// strays too (rule W3). Blocks for a sync.
 pub(in crate::runtime) fn raise_format_for(layout: &Layout, engine: &Engine) -> Result<(), StoreFailure> {
-    if layout.has_codes() {
+    if layout.handles_pieces() {
         engine.raise_format(StoreFormat::Fragments)?;
     }
     Ok(())
