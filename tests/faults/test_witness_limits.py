@@ -154,6 +154,8 @@ def test_uploads_slow_down_to_the_disk_of_a_witness_that_stands_in(card, new_mac
                 time.sleep(1)
         assert Counter(answer.result().status for answer in answers) == {200: len(keys)}
         assert {piece.key for piece in pieces_in(card.source)} == set(keys)
+        # With several disks, the scrape may reach a process that has coordinated no refused chunk.
+        assert disk_count > 1 or a.metrics()["holdfast_upload_backoffs_total"] > 0
 
 
 def test_one_coded_machine_grows_to_two_and_a_witness_and_then_to_three(new_machine, work):

@@ -273,6 +273,12 @@ impl ClusterClient {
         self.inner.bodies.is_short()
     }
 
+    /// How often a chunk of an upload has had to wait, because the queue of a disk that it needs was full.
+    #[must_use]
+    pub fn upload_backoff_count(&self) -> u64 {
+        self.inner.bodies.backoff_count()
+    }
+
     /// Lets uploads keep their incomplete chunks in this directory while memory is short.
     pub(crate) fn spill_to(&self, directory: PathBuf, is_witness: impl Fn() -> bool + Send + Sync + 'static) {
         let area = SpillArea::new(directory, is_witness);

@@ -72,6 +72,10 @@ impl Backend {
         self.client.spill_stats()
     }
 
+    pub fn upload_backoff_count(&self) -> u64 {
+        self.client.upload_backoff_count()
+    }
+
     pub fn is_short_of_body_memory(&self) -> bool {
         self.client.is_short_of_body_memory()
     }

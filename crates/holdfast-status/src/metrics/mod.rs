@@ -104,6 +104,11 @@ async fn anonymous_page(
     }
     write_load(&mut page, &view);
     write_leases(&mut page, backend.lease_stats());
+    page.single(
+        "holdfast_upload_backoffs_total",
+        "Times that a chunk was refused by a disk with a full queue. All uploads of this server then slow down.",
+        backend.upload_backoff_count(),
+    );
     let repair = backend.server.node().map(|node| node.repair_report());
     write_upkeep(&mut page, &view, &repair.unwrap_or_default());
     if let Some(node) = backend.server.node() {

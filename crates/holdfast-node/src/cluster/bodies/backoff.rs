@@ -31,6 +31,7 @@ struct Limit {
     refused: Option<Instant>,
     /// The turns beyond [`TURNS`].
     added_count: usize,
+    refusal_count: u64,
 }
 
 impl Limit {
@@ -85,9 +86,14 @@ impl ChunkBackoff {
         }
     }
 
+    pub(super) fn refusal_count(&self) -> u64 {
+        self.limit.lock().refusal_count
+    }
+
     fn note_refusal(&self) {
         let mut limit = self.limit.lock();
         limit.refused = Some(Instant::now());
+        limit.refusal_count += 1;
         limit.added_count -= self.turns.forget_permits(limit.added_count);
     }
 

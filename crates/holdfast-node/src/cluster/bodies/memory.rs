@@ -63,6 +63,10 @@ impl BodyMemory {
         self.incoming.is_short_of(LARGE_BODY_BYTES) || self.outgoing.is_short_of(LARGE_BODY_BYTES)
     }
 
+    pub(in crate::cluster) fn backoff_count(&self) -> u64 {
+        self.backoff.refusal_count()
+    }
+
     /// Whether slow downloads should return their reservations, so that faster ones find memory.
     pub(super) fn should_reclaim_outgoing(&self) -> bool {
         self.blocks.is_some() && self.outgoing.is_short_of(LARGE_BODY_BYTES)
