@@ -404,7 +404,9 @@ def test_an_imported_bucket_shows_its_past_once_the_import_has_ended(site, new_s
     second.holdfast("import", "old", "--yes", "--wait")
     assert "is being imported" in send(second, None, "POST", "keys", request_at(then)).json()["message"]
     second.holdfast("import", "finish", "--yes")
-    past = client_of(second, key_at(second, then))
+    key = key_at(second, then)
+    assert "only the versions that were copied into it" in str(key)
+    past = client_of(second, key)
     assert (body(past, "changed"), names(past)) == (b"good", ["changed", "kept", "old/deleted"])
 
 
@@ -416,16 +418,21 @@ def test_a_replica_takes_no_copy_of_the_key_but_shows_its_own_past(site, new_sit
     wait_for(site, is_sent)
     copy = ["replication", "copy-settings", BUCKET, *address(second), "--yes", "--key", key_at(site, then)["access_key_id"]]
     assert "sees the past" in site.holdfast(*copy, check=False).stderr
-    past = client_of(second, key_at(second, then))
+    key = key_at(second, then)
+    assert "choose a time before its lag" in str(key) and "only the versions" not in str(key_at(site, then))
+    past = client_of(second, key)
     assert (body(past, "changed"), names(past)) == (b"good", ["changed", "kept", "old/deleted"])
 
 
 @soak
 @one_node
 def test_a_gateway_of_the_last_release_refuses_the_key(site, old_binary):
-    key = site.rest("POST", "/v1/keys", request_at(wrecked(site)))
+    request = request_at(wrecked(site))
+    key = site.rest("POST", "/v1/keys", request)
     plain, temporary = site.rest("POST", "/v1/keys", {}), temporary_key(site.cluster.s3_endpoints[0], key)
     with Site(old_binary, site.cluster, site.work).gateway() as endpoint:
         for method, path in [("GET", "/"), ("GET", f"/{BUCKET}"), ("GET", f"/{BUCKET}/changed"), ("PUT", f"/{BUCKET}/kept")]:
             assert status_at(endpoint, plain, method, path) == 200
             assert min(status_at(endpoint, one, method, path) for one in (key, temporary)) >= 400, path
+        refused = send(site, None, "POST", "keys", request)
+        assert refused.status_code == 503 and "upgrade" in refused.text

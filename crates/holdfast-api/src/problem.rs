@@ -252,7 +252,7 @@ impl Problem {
             WriteFault::NeedsUpgrade => unavailable(
                 "needs_upgrade",
                 "a node runs an older release, which lacks what this request needs",
-                "upgrade all nodes, then try again",
+                "upgrade all nodes and gateways, then try again",
             ),
             WriteFault::BucketDeleting => unavailable(
                 "bucket_deleting",

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::Error;
 use holdfast_client::types::backups::{BackupSettings, RestoredBucket};
-use holdfast_s3::configuration::notification::{FORMER_NATS_RECEIVER, NOTIFICATION, NotificationRules};
+use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRules};
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use holdfast_s3::model::acl::Acl;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
@@ -181,12 +181,8 @@ fn destinations(definition: &Value, kind: &str) -> BTreeSet<(&'static str, &'sta
         return BTreeSet::new();
     };
     let events = parsed.downcast_ref::<NotificationRules>().into_iter();
-    let names = (events.flat_map(|rules| &rules.0)).flat_map(|rule| {
-        [
-            Some(rule.webhook.as_str()),
-            rule.has_nats_arn.then_some(FORMER_NATS_RECEIVER),
-        ]
-    });
+    let names =
+        (events.flat_map(|rules| &rules.0)).flat_map(|rule| [Some(rule.webhook.as_str()), rule.former_receiver()]);
     let webhooks = names.flatten().map(|name| ("webhooks", "webhook", name.to_owned()));
     let remote = (parsed.downcast_ref::<ReplicationRules>()).map(|rules| ("remotes", "remote", rules.remote.clone()));
     webhooks.chain(remote).collect()

@@ -23,7 +23,7 @@ use http::header::{REFERER, USER_AGENT};
 use http::{HeaderMap, HeaderValue};
 
 use super::AuditTrail;
-use super::past_views::view_of;
+use super::past_views::{is_within, view_of};
 use super::recorder::Recorder;
 use super::sts::rights::TemporaryKey;
 use super::write_facts::WriteFacts;
@@ -537,7 +537,10 @@ impl Caller {
         );
         let denied = OperationError::denied(reason, message);
         match &self.past {
-            Some(view) => denied.followed_by(&format!("; this key only reads {view}, with the rights on versions")),
+            Some(view) if is_within(view, bucket, wanted) => denied.followed_by(&format!(
+                "; this key reads {view} only while its policies allow reading versions, and its `--for` has not ended"
+            )),
+            Some(view) => denied.followed_by(&format!("; this key only reads {view}")),
             None => denied,
         }
     }

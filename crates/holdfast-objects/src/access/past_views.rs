@@ -84,6 +84,21 @@ pub(crate) async fn obstacle(
     Ok(Some((format!("the bucket {name} {why}"), what_to_do)))
 }
 
+/// Warns that the bucket was filled from elsewhere. It does not know which versions its source had at the view's time.
+pub(super) async fn incomplete_warning(backend: &Backend, view: &PastView) -> Option<String> {
+    let bucket = backend.client.bucket(&view.bucket).await.ok()??;
+    let (origin, shown) = match bucket.settings.import {
+        ImportState::Replica => ("is a replica", "have reached it, so choose a time before its lag"),
+        ImportState::Never => return None,
+        _ if view.at_ms < bucket.created_ms => ("was filled from elsewhere after that time", "were copied into it"),
+        _ => return None,
+    };
+    let name = &bucket.name;
+    Some(format!(
+        "the bucket {name} {origin}; the key shows only the versions that {shown}"
+    ))
+}
+
 /// Refuses a request while the bucket cannot show the view. Its settings may have changed since the key was created.
 pub(super) async fn require_shown(backend: &Backend, bucket: &Bucket, view: &PastView) -> BackendResult<()> {
     let Some((why, what_to_do)) = obstacle(backend, bucket, view).await? else {

@@ -12,6 +12,7 @@ use holdfast_s3::policy::dialect::Dialect;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder, PolicyRequest};
 
 use super::key_makers::made_by;
+use super::past_views::{incomplete_warning, view_of};
 use super::rights::acl_of;
 use super::strangers::unsigned_writes_warning;
 use super::{Caller, RequestSource, WantedAction};
@@ -137,9 +138,12 @@ pub fn key_policy_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     warnings
 }
 
-/// All warnings about a key's policy, including the buckets that it names but that do not admit the key's user.
+/// All warnings about a key, including the buckets that its policy names but that do not admit the key's user.
 pub async fn key_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     let mut warnings = key_policy_warnings(backend, key);
+    if let Some(view) = view_of(key) {
+        warnings.extend(incomplete_warning(backend, &view).await);
+    }
     let policy = parsed_policy(backend, key.policy.as_ref(), PolicyHolder::AccessKey);
     let Some((user, policy)) = key.user.as_ref().zip(policy) else {
         return warnings;

@@ -188,11 +188,14 @@ impl Backend {
 
     /// Refuses a setting that a member below this format level would ignore.
     pub(crate) fn require_level(&self, level: u16) -> BackendResult<()> {
-        if self.server.view().has_member_below(level) {
-            let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
-            return Err(WriteError { state, fault }.into());
-        }
-        Ok(())
+        refuse_until_upgraded(self.server.view().has_member_below(level))
+    }
+
+    /// Like [`Self::require_level`], for a setting that an older gateway would mishandle too. Only the gateways that are
+    /// connected to this node are known.
+    pub(crate) fn require_level_of_gateways_too(&self, level: u16) -> BackendResult<()> {
+        refuse_until_upgraded(self.running_node().is_some_and(|node| node.has_gateway_below(level)))?;
+        self.require_level(level)
     }
 
     /// The canonical id of the cluster, which owns the buckets without a user.
@@ -204,4 +207,12 @@ impl Backend {
     pub(crate) fn owner_id<'a>(&'a self, ownership: &'a BucketOwnership) -> &'a str {
         ownership.user.as_deref().unwrap_or_else(|| self.cluster_id())
     }
+}
+
+fn refuse_until_upgraded(has_older_server: bool) -> BackendResult<()> {
+    if has_older_server {
+        let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
+        return Err(WriteError { state, fault }.into());
+    }
+    Ok(())
 }

@@ -116,7 +116,7 @@ fn write_failed(error: &WriteError) -> S3Error {
         WriteFault::Contended => (ServiceUnavailable, CONTENDED_MESSAGE),
         WriteFault::NeedsUpgrade => (
             ServiceUnavailable,
-            "A node runs an older release, which lacks what this request needs. Upgrade all nodes",
+            "A node runs an older release, which lacks what this request needs. Upgrade all nodes and gateways",
         ),
         WriteFault::BucketDeleting => (
             ServiceUnavailable,

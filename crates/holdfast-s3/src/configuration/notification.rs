@@ -18,8 +18,6 @@ use crate::model::versions::VersionName;
 
 /// MinIO's ARN `arn:minio:sqs::ID:nats` names the webhook `ID.nats`, because MinIO's targets of two kinds may share an id.
 pub const NATS_NAME_SUFFIX: &str = ".nats";
-/// The webhook that releases before 0.5.0 took every such ARN to name. It gets the events until `ID.nats` exists.
-pub const FORMER_NATS_RECEIVER: &str = "nats";
 const RULES_MAX: usize = 100;
 const ID_BYTES_MAX: usize = 255;
 /// The longest event message. The event queue stores a message as the value of an object header, so the message and the
@@ -232,6 +230,11 @@ impl NotificationRules {
 }
 
 impl NotificationRule {
+    /// The webhook that releases before 0.5.0 took an ARN of NATS to name. It gets the events until the rule's own exists.
+    pub fn former_receiver(&self) -> Option<&'static str> {
+        self.has_nats_arn.then_some("nats")
+    }
+
     fn parse(mut element: Element, target: &str) -> S3Result<Self> {
         let arn = element.take_required(target)?;
         let (webhook, has_minio_arn, has_nats_arn) = match arn.trim().split(':').collect::<Vec<_>>()[..] {

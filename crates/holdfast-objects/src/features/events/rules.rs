@@ -6,11 +6,8 @@ use std::sync::Arc;
 use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::LEVEL_OF_0_5;
-use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_s3::configuration::ConfigurationKind;
-use holdfast_s3::configuration::notification::{
-    FORMER_NATS_RECEIVER, NOTIFICATION, NotificationRule, NotificationRules, unsupported_event,
-};
+use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRule, NotificationRules, unsupported_event};
 use holdfast_s3::error::ErrorCode::InvalidArgument;
 use holdfast_s3::sts::is_name;
 use tracing::warn;
@@ -40,8 +37,9 @@ pub async fn prepare_event_rules(
     let stored = stored.as_ref().map_or(&[][..], |rules| &rules.0);
     for rule in &new.0 {
         let webhook = receiver_of(backend, rule).await?;
-        if rule.has_nats_arn && webhook != FORMER_NATS_RECEIVER {
-            require_nats_arns(backend)?;
+        if rule.former_receiver().is_some_and(|former| former != webhook) {
+            // An older server would misread the ARN, and queue no event.
+            backend.require_level_of_gateways_too(LEVEL_OF_0_5)?;
         }
         let may_come = !checks_destinations && is_name(webhook);
         if !may_come && !webhooks::exists(&backend.client, webhook).await? {
@@ -70,26 +68,15 @@ pub async fn prepare_event_rules(
     Ok(())
 }
 
-/// Refuses MinIO's ARN of NATS while a member, or a gateway of this node, would misread it and queue no event.
-fn require_nats_arns(backend: &Backend) -> BackendResult<()> {
-    if (backend.running_node()).is_some_and(|node| node.has_gateway_below(LEVEL_OF_0_5)) {
-        let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
-        return Err(WriteError { state, fault }.into());
-    }
-    backend.require_level(LEVEL_OF_0_5)
-}
-
-/// The name of the webhook that gets a rule's events. A rule with MinIO's ARN of NATS keeps the receiver that it had in
-/// earlier releases, until its own exists.
+/// The name of the webhook that gets a rule's events.
 pub(crate) async fn receiver_of<'a>(backend: &Backend, rule: &'a NotificationRule) -> BackendResult<&'a str> {
-    let keeps_former = rule.has_nats_arn
+    if let Some(former) = rule.former_receiver()
         && !webhooks::exists(&backend.client, &rule.webhook).await?
-        && webhooks::exists(&backend.client, FORMER_NATS_RECEIVER).await?;
-    Ok(if keeps_former {
-        FORMER_NATS_RECEIVER
-    } else {
-        rule.webhook.as_str()
-    })
+        && webhooks::exists(&backend.client, former).await?
+    {
+        return Ok(former);
+    }
+    Ok(&rule.webhook)
 }
 
 /// Holdfast sends no `s3:ObjectAccessed` events. This refuses a notification configuration that asks for one, unless

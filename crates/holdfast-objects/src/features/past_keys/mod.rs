@@ -30,7 +30,8 @@ const SETTLING_TIMES_PER_DAY: u64 = 24 * 12;
 /// Validates a new key's `PastView`, if any, against the bucket and the creator's rights, and sets the key's expiry.
 pub async fn admit(backend: &Backend, creator: &Caller, key: &mut AccessKey) -> RequestResult<()> {
     let Some(view) = view_of(key) else { return Ok(()) };
-    backend.require_level(LEVEL_OF_0_5)?;
+    // An older gateway refuses the key's requests, but would let an operator remove its view like any boundary.
+    backend.require_level_of_gateways_too(LEVEL_OF_0_5)?;
     let any_key = format!("{}*", view.prefix);
     let open = |wanted| open_bucket_for_operator(backend, creator, &view.bucket, wanted);
     open(WantedAction::on_object("GetObjectVersion", &any_key)).await?;

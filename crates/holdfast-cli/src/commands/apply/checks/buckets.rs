@@ -1,9 +1,7 @@
 //! Finds the changes of a bucket that the cluster would refuse.
 
 use holdfast_client::types::versions::VersioningState;
-use holdfast_s3::configuration::notification::{
-    FORMER_NATS_RECEIVER, NOTIFICATION, NotificationRule, NotificationRules,
-};
+use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRule, NotificationRules};
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::limits::LOCKED_COPIES_MIN;
@@ -54,13 +52,11 @@ impl EntryCheck<'_> {
     /// The webhook of a notification rule. Like the server, this falls back from `ID.nats` to the webhook `nats`.
     fn receiver_of<'r>(&self, rule: &'r NotificationRule) -> &'r str {
         let live = self.live.sections.get(&Section::Webhooks);
-        let has_former = self.exists(Section::Webhooks, FORMER_NATS_RECEIVER)
-            || live.is_some_and(|all| all.contains_key(FORMER_NATS_RECEIVER));
-        if rule.has_nats_arn && has_former && !self.exists(Section::Webhooks, &rule.webhook) {
-            FORMER_NATS_RECEIVER
-        } else {
-            &rule.webhook
-        }
+        let exists = |name: &str| self.exists(Section::Webhooks, name);
+        let is_live = |name: &str| live.is_some_and(|all| all.contains_key(name));
+        (rule.former_receiver())
+            .filter(|former| !exists(&rule.webhook) && (exists(former) || is_live(former)))
+            .unwrap_or(&rule.webhook)
     }
 
     fn log_target(&mut self, new: &BucketFields) {
