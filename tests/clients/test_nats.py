@@ -67,6 +67,7 @@ def test_bad_settings_are_refused_by_their_cause_and_no_secret_is_shown(site):
         (f"nats://{at}/a%0D%0APUB%20b", {}, "without spaces"),
         ("nats://127.0.0.1:port/a", {}, "HOST:PORT"),
         (f"nats://{at},/a", {}, "HOST:PORT"),
+        (f"nats://{at},nats://{at}/a", {}, "scheme only once"),
         (f"nats://{at}/a?jetstream=no", {}, "=on or =off"),
         (f"nats://{SECRET}@{at}/a", {}, "user without a password"),
         (f"nats://ann:1/{SECRET}@{at}/a", {}, "%2F"),
@@ -225,6 +226,7 @@ def test_tls(site, new_broker, work):
         assert "offers no TLS" in tried(site, f"tls://ann:{SECRET}@{relay.address}/{path}")
         assert "offers no TLS" in tried(site, f"nats://ann:{SECRET}@{relay.address}/{path}", *ca)
         assert relay.sent == b""
+    assert "remove handshake_first=on" in tried(site, f"tls://{plain.address}/{path}&handshake_first=on", *ca)
     # Debian's server is too old to begin with the handshake, so a relay does that.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(work / "server.pem", work / "server.key")

@@ -344,6 +344,7 @@ def test_the_key_moves_from_a_file_and_back(vault, new_site, work):
 
     restart(site, new | in_vault)
     assert "It is now given by --master-key-file." in vault.run(PAGE["Move the key back to a file"][0], site)
+    assert "the same as before" in site.holdfast("secret", "replace", "master-key", "--to-file").stderr
     vault.kill()
     restart(site, new)
     wait_for_findings(site)

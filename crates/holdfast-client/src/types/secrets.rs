@@ -98,6 +98,7 @@ impl SecretFingerprints {
 /// A secret after its replacement
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = SecretValue))]
 pub struct SecretReplaced {
     pub status: Success,
     pub name: String,

@@ -63,6 +63,7 @@ pub struct ReplacedSecret {
     pub value: Option<String>,
     /// The id of the access key whose secret was replaced, unless that is the root key.
     pub access_key_id: Option<String>,
+    pub warning: Option<&'static str>,
 }
 
 /// The secrets of the cluster, and the access keys whose secret was replaced.
@@ -152,7 +153,7 @@ async fn replace_named(backend: &Backend, change: SecretChange, members: MemberK
             "omit that option",
         ));
     }
-    let mut access_key_id = None;
+    let (mut access_key_id, mut warning) = (None, None);
     let value = match name {
         ROOT_KEY => {
             client.replace_root_secret(&secret).await.map_err(unfinished)?;
@@ -171,9 +172,10 @@ async fn replace_named(backend: &Backend, change: SecretChange, members: MemberK
             let token = node.replace_gateway_token(Duration::from_secs(keep_old_s)).await;
             Some(token.map_err(unfinished)?.to_string())
         }
-        MASTER_KEY => replace_master_key(backend, of_master_key, members)
-            .await
-            .map(|()| None)?,
+        MASTER_KEY => {
+            warning = replace_master_key(backend, of_master_key, members).await?;
+            None
+        }
         SHARE_LINKS => client.note_replaced(name).await.map(|()| None)?,
         TOKEN_KEY => client.replace_token_key().await.map(|()| None).map_err(unfinished)?,
         id => {
@@ -191,7 +193,11 @@ async fn replace_named(backend: &Backend, change: SecretChange, members: MemberK
             }
         }
     };
-    Ok(ReplacedSecret { value, access_key_id })
+    Ok(ReplacedSecret {
+        value,
+        access_key_id,
+        warning,
+    })
 }
 
 /// Ends the sessions, links and temporary keys of an access key. Call it once the key's old secret is refused.
@@ -199,8 +205,13 @@ pub(super) async fn end_sessions(client: &ClusterClient, id: &str) -> RequestRes
     client.note_replaced(&key_secret_name(id)).await.map_err(unfinished)
 }
 
-async fn replace_master_key(backend: &Backend, replacement: KeyReplacement, members: MemberKeys) -> RequestResult<()> {
-    let keyring = &backend.keyring;
+/// Returns a warning if the key file has no new key. That is no error, because it may be the retry of a replacement.
+async fn replace_master_key(
+    backend: &Backend,
+    replacement: KeyReplacement,
+    members: MemberKeys,
+) -> RequestResult<Option<&'static str>> {
+    let (keyring, mut warning) = (&backend.keyring, None);
     if keyring.has_vault() && !replacement.to_file {
         backend.require_level(LEVEL_OF_0_5)?;
         keyring.replace_in_vault(replacement, &members).await?;
@@ -220,6 +231,12 @@ async fn replace_master_key(backend: &Backend, replacement: KeyReplacement, memb
         keyring
             .replace_master_key(own.first.as_deref(), replacement.gives_up)
             .await?;
+        // Unwrap the new setting now, so that this node keeps the keys even if the file is lost before its next poll.
+        keyring.report();
+        warning = (own.first.is_some() && !own.is_new).then_some(
+            "the master key is the same as before, because the first line of --master-key-file was already in use; \
+             to change it, put a new key there on every server, and run this again",
+        );
     }
     if replacement.gives_up {
         warn!("the lost master key was given up: the objects that it protected can never be read");
@@ -227,7 +244,7 @@ async fn replace_master_key(backend: &Backend, replacement: KeyReplacement, memb
         let lost = FeatureState::of(backend).lost.clone();
         tokio::spawn(async move { lost.audit(None, &[]).await });
     }
-    Ok(())
+    Ok(warning)
 }
 
 fn chosen_or_drawn(name: &str, chosen: Option<String>) -> RequestResult<String> {

@@ -85,7 +85,7 @@ impl ClusterHealth<'_> {
             return Some(HealthDiagnosis {
                 kind,
                 problem,
-                risk: self.present_risk(),
+                risk: self.present_risk(findings),
                 action,
                 action_in_recovery: None,
                 plan,
@@ -95,7 +95,7 @@ impl ClusterHealth<'_> {
         }
         let mut diagnosis = HealthDiagnosis::of_causes(causes)?;
         match fixed_risk(diagnosis.kind) {
-            None => diagnosis.risk = self.present_risk(),
+            None => diagnosis.risk = self.present_risk(findings),
             // The diagnosis may have dropped the findings on failing requests as mere consequences, so its risk text
             // names them.
             Some(_) => diagnosis
@@ -128,7 +128,7 @@ impl ClusterHealth<'_> {
         let mut causes = Vec::from_iter(findings.iter().filter(is_other).cloned());
         causes.insert(0, too_old);
         Some(HealthDiagnosis {
-            risk: self.present_risk(),
+            risk: self.present_risk(findings),
             ..HealthDiagnosis::of_causes(causes)?
         })
     }
@@ -163,7 +163,7 @@ impl ClusterHealth<'_> {
         HealthDiagnosis {
             kind: if has(DiskFailed) { DiskFailed } else { NodeDown },
             problem,
-            risk: self.present_risk(),
+            risk: self.present_risk(findings),
             action,
             action_in_recovery,
             plan,
@@ -173,8 +173,12 @@ impl ClusterHealth<'_> {
     }
 
     /// Which requests fail now, and how much more the cluster can lose.
-    fn present_risk(&self) -> String {
-        let failing = [self.failing_requests(), self.unreadable_objects()]
+    fn present_risk(&self, findings: &[HealthFinding]) -> String {
+        use FindingKind::{MasterKeyForgotten, MasterKeyMissing};
+        let lacks_key = (findings.iter()).any(|one| matches!(one.kind, MasterKeyMissing | MasterKeyForgotten));
+        let encrypted =
+            lacks_key.then(|| "Requests for encrypted objects fail where the master key is missing.".to_owned());
+        let failing = [self.failing_requests(), self.unreadable_objects(), encrypted]
             .into_iter()
             .flatten();
         let requests = match Vec::from_iter(failing).join(" ") {

@@ -11,8 +11,8 @@ use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_objects::admin::secrets::{self, SecretChange};
 use holdfast_objects::encryption::key_report::{KeyReplacement, MemberKeys};
 use holdfast_s3::admin::secret_names::ROOT_KEY;
-use serde::Deserialize;
-use utoipa::IntoParams;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use crate::http::document;
 use crate::json::{SortedJson, time};
@@ -86,7 +86,7 @@ pub(crate) async fn authority(State(app): App, caller: By) -> ApiResult<SortedJs
     params(SecretPath, ReplaceSecretQuery),
     request_body(content = Option<NewSecret>),
     responses(
-        (status = 200, description = "Replaced", body = SecretReplaced),
+        (status = 200, description = "Replaced", body = ReplacementAnswer),
         BadRequest, NoSuchKey, AnyConflict, NotThisNode, WriteFaults,
     )
 )]
@@ -96,7 +96,7 @@ pub(crate) async fn replace(
     Path(SecretPath { name }): Path<SecretPath>,
     Query(query): Query<ReplaceSecretQuery>,
     body: Body,
-) -> ApiResult<SortedJson<SecretReplaced>> {
+) -> ApiResult<SortedJson<ReplacementAnswer>> {
     let operator = caller.require_operator()?;
     app.backend.require_node("secrets")?;
     let verifier = &app.authenticator.verifier;
@@ -126,7 +126,7 @@ pub(crate) async fn replace(
         Box::pin(async move { watch.fresh_master_keys().await })
     });
     let replaced = secrets::replace(&app.backend, operator, change, by, reports).await?;
-    Ok(SortedJson(SecretReplaced {
+    let secret = SecretReplaced {
         status: Success::Success,
         access_key_id: if name == ROOT_KEY {
             app.root_key_id.clone()
@@ -135,5 +135,19 @@ pub(crate) async fn replace(
         },
         name,
         value: replaced.value,
-    }))
+    };
+    let warning = replaced.warning;
+    Ok(SortedJson(ReplacementAnswer { secret, warning }))
+}
+
+/// A secret after its replacement
+#[derive(Serialize, ToSchema)]
+#[schema(as = SecretReplaced)]
+pub(crate) struct ReplacementAnswer {
+    // Wraps the client's released type, because a new field in it would break programs that construct it.
+    #[serde(flatten)]
+    secret: SecretReplaced,
+    /// Present if the master key has stayed the same, because its file has no new key
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<&'static str>,
 }

@@ -134,7 +134,8 @@ pub(crate) async fn set(State(app): App, caller: By, Path(name): Path<NameInPath
     let operator = caller.require_operator()?;
     app.backend.require_node("webhooks")?;
     let (name, webhook) = (name.checked()?, stored_webhook(document(body).await?));
-    webhook.validate().map_err(unusable)?;
+    let invalid = |why| Problem::bad_request(format!("the webhook cannot be used: {why}"), "correct that setting");
+    webhook.validate().map_err(invalid)?;
     webhook.require_support(&app.backend)?;
     webhooks::set(app.backend.client_for(operator), operator, &name, &webhook).await?;
     let warning = WebhookSender::warning(&webhook.url);

@@ -4,7 +4,7 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::types::secrets::NewSecret;
 use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
-use holdfast_terminal::print::{Printer, note};
+use holdfast_terminal::print::{Printer, note, print_warnings};
 
 pub const MASTER_KEY: &str = "master-key";
 /// The most buckets that the warning about a lost master key names. The rest are only counted.
@@ -20,7 +20,10 @@ pub async fn replace(rest: &RestClient, new: &NewSecret, to_file: bool, out: &mu
     if out.is_json() {
         return out.line("", || answer.into_json());
     }
-    note(format!("Replaced {MASTER_KEY}."));
+    match answer.json()["warning"].as_str() {
+        Some(warning) => print_warnings(&[warning.to_owned()]),
+        None => note(format!("Replaced {MASTER_KEY}.")),
+    }
     if let Ok(keys) = rest.encryption_keys().await {
         note(format!("It is now {}.", keys.master_key));
     }

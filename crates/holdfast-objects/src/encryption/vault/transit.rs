@@ -76,11 +76,11 @@ impl VaultFault {
         match self {
             Self::Sealed => "unseal Vault, and restart no server until then",
             Self::Unreachable => {
-                "check Vault, the network to it, --vault-token-file and --vault-ca, and restart no server until then"
+                "check Vault, the network to it, --vault-token-file and --vault-ca; restart no server until it answers"
             }
             Self::Refused => {
-                "put a valid token into --vault-token-file, and check its policy and the transit key; no restart is \
-                 needed"
+                "put a valid token into --vault-token-file, which needs no restart; check its policy, the transit key, \
+                 and that all servers have the same --vault-key and --vault-mount"
             }
         }
     }
@@ -140,7 +140,9 @@ impl VaultSettings {
         let text = text_file::read(&self.token_file, TOKEN_BYTES_MAX)
             .map_err(|error| unreachable(format!("--vault-token-file cannot be read: {error}")))?;
         let token = text.trim();
-        if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        // Such a file holds the JSON of a wrapped token, or an assignment for a shell.
+        let has_other_form = token.starts_with('{') || token.contains("_TOKEN=");
+        if token.is_empty() || has_other_form || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(unreachable("--vault-token-file must hold a token, and nothing else"));
         }
         Ok(token.to_owned())
@@ -154,7 +156,8 @@ impl VaultSettings {
         let (http, token) = reading.await.map_err(|_| unreachable("this server is stopping"))??;
         let mut header = HeaderValue::from_str(&token).expect("the token is visible ASCII");
         header.set_sensitive(true);
-        let url = format!("{}/v1/{}/{operation}/{}", self.url, self.mount, self.key);
+        let path = format!("{}/{operation}/{}", self.mount, self.key);
+        let url = format!("{}/v1/{path}", self.url);
         // Vault's agent and proxy can be set to demand the second header.
         let mut request = http
             .post(url)
@@ -166,7 +169,13 @@ impl VaultSettings {
         let (status, answer) = send(request.json(&body)).await.map_err(no_answer)?;
         match answer["data"][field].as_str() {
             Some(value) if status.is_success() => Ok(value.to_owned()),
-            _ => Err(failure_of(status, &answer, &token)),
+            _ => {
+                let mut failure = failure_of(status, &answer, &token);
+                if failure.fault == VaultFault::Refused {
+                    failure.cause = format!("{} (at {path})", failure.cause);
+                }
+                Err(failure)
+            }
         }
     }
 }

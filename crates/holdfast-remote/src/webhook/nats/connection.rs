@@ -75,7 +75,13 @@ impl Connection {
         let config = config.ok_or(NatsError::Settings("this node's system has no CAs; name the server's"))?;
         let name = ServerName::try_from(server.host.clone())
             .map_err(|_| NatsError::Settings("no certificate can have this host name"))?;
-        let socket = TlsConnector::from(config).connect(name, self.socket).await?;
+        let socket = TlsConnector::from(config).connect(name, self.socket).await;
+        let socket = socket.map_err(|error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidMessage(_)) if target.url.is_handshake_first => {
+                NatsError::Settings("the server does not begin with TLS; remove handshake_first=on")
+            }
+            _ => error.into(),
+        })?;
         Ok(Self {
             socket: Box::new(socket),
             // Bytes from before the handshake must not pass for the verified server's.

@@ -52,7 +52,9 @@ impl Credentials {
                 user,
                 password: password.to_owned(),
             }),
-            (Some(_), None, None) => refuse("its URL has a user without a password; a token does not go into the URL"),
+            (Some(_), None, None) => refuse(
+                "its URL has a user without a password; give the password as its secret, or a token without a user",
+            ),
             (None, Some(_), _) => refuse("its URL has a password without a user"),
             (Some(_), Some(_), Some(_)) => refuse("it has a password in its URL and a second secret; leave one out"),
         }

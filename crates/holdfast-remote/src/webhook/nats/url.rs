@@ -41,6 +41,11 @@ impl NatsUrl {
     pub(in crate::webhook) fn parse(url: &str) -> Result<Self, NatsError> {
         let parts = url.split_once("://").filter(|_| Self::is_meant(url));
         let (scheme, rest) = parts.ok_or(NatsError::Settings("its URL must begin with nats:// or tls://"))?;
+        if rest.contains(",nats://") || rest.contains(",tls://") {
+            return Err(NatsError::Settings(
+                "its URL must name the scheme only once, as in nats://A,B/SUBJECT",
+            ));
+        }
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let (account, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
         let (user, password) = account.split_once(':').unwrap_or((account, ""));
