@@ -4,6 +4,7 @@ import base64
 import hashlib
 import json
 import os
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
@@ -12,6 +13,9 @@ from fixtures.cluster import until
 from fixtures.plain_s3 import ANSWER_S_MAX, Answer, ask, exchange
 
 pytestmark = [pytest.mark.soak, pytest.mark.cluster(nodes=1)]
+
+# The connections of another tenant, which together send enough requests to pace the first all the time.
+NEIGHBOURS = 4
 
 
 def root(cluster, method, target, body=b"", headers=None):
@@ -41,10 +45,21 @@ def test_a_listing_does_not_wait_for_batches_of_deletions(cluster):
         assert listing.status == 200
         return len(listing.elements("DeleteMarker"))
 
-    with ThreadPoolExecutor(count) as pool:
+    def neighbour():
+        """Paces the batches, which then take many seconds. On a busy machine, an unpaced one can end before a listing does."""
+        while not has_listed.is_set():
+            unsigned(cluster, "GET", "/cleanup/none")
+
+    has_listed = threading.Event()
+    with ThreadPoolExecutor(count + NEIGHBOURS) as pool:
+        for _ in range(NEIGHBOURS):
+            pool.submit(neighbour)
         batches = pool.map(delete, range(count))
-        until(lambda: markers("000") >= min(count - 2, 8))
-        assert markers("999") == 0, "the listing has waited for the end of a batch"
+        try:
+            until(lambda: markers("000") >= min(count - 2, 8))
+            assert markers("999") == 0, "the listing has waited for the end of a batch"
+        finally:
+            has_listed.set()
         for batch, answer in enumerate(batches):
             assert [entry["Key"] for entry in answer.elements("Deleted")] == [f"{number:03}/{batch}" for number in range(1000)]
 
