@@ -1999,6 +1999,7 @@ class SecretReplaced(TypedDict):
     name: str
     status: Success
     value: NotRequired[str | None]
+    warning: NotRequired[str | None]
 
 
 class SharedLink(TypedDict):
