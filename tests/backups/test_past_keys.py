@@ -240,7 +240,7 @@ def test_nothing_widens_the_view(site):
     assert requests.post(form["url"], form["fields"], files={"file": b"x"}, timeout=60).status_code == 403
     for method, path in [("POST", "keys"), ("GET", "cluster"), ("POST", f"buckets/{BUCKET}/undelete/old/deleted")]:
         assert send(site, key, method, path).status_code == 403, path
-    rewound = send(site, key, "GET", f"buckets/{BUCKET}/rewind?prefix=old/&to={quote(then)}")
+    rewound = send(site, key, "GET", f"buckets/{BUCKET}/rewind?prefix=old%2F&to={quote(then)}")
     assert rewound.status_code == 403 and "cannot rewind" in rewound.text
     site.holdfast("cluster", "defaults", "--admin-apis", "on")
     assert status_at(site.cluster.s3_endpoints[0], key, "GET", "/minio/admin/v3/list-users") == 403

@@ -22,25 +22,39 @@ const WAY_BACK_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The timeout of a ping. It is long, because a busy node first reads the messages that came before the ping.
 const PONG_WITHIN: Duration = Duration::from_secs(5);
 
-/// Marks a peer as down if it has long had no connection back to us, on which its replies would travel. `dialled_back`
-/// is when it last had one. Returns the time until the next check.
-fn check_way_back(shared: &Shared, peer: &Peer, dialled_back: &mut Instant) -> Duration {
-    let has_way_back = shared.accepted.has(peer.id);
-    if has_way_back {
-        *dialled_back = Instant::now();
+/// Watches the peer's connection back to us, on which its replies travel.
+struct WayBack {
+    /// When the peer last had that connection.
+    seen: Instant,
+    /// Whether the last check found none.
+    was_missing: bool,
+}
+
+impl WayBack {
+    /// Marks the peer as down if it has long had no way back. Returns the time until the next check.
+    fn check(&mut self, shared: &Shared, peer: &Peer) -> Duration {
+        let has_way_back = shared.accepted.has(peer.id);
+        if has_way_back {
+            self.seen = Instant::now();
+        }
+        // One check is not enough, because this process may have been paused, and its peers are then just reconnecting.
+        let was_missing = std::mem::replace(&mut self.was_missing, !has_way_back);
+        let is_one_way = was_missing && self.seen.elapsed() > PING_EVERY + WAY_BACK_CHECK_EVERY;
+        if peer.is_one_way.swap(is_one_way, Ordering::Relaxed) != is_one_way {
+            shared.receiver.one_way(peer.id, is_one_way);
+        }
+        if has_way_back { PING_EVERY } else { WAY_BACK_CHECK_EVERY }
     }
-    let is_one_way = dialled_back.elapsed() > PING_EVERY + WAY_BACK_CHECK_EVERY;
-    if peer.is_one_way.swap(is_one_way, Ordering::Relaxed) != is_one_way {
-        shared.receiver.one_way(peer.id, is_one_way);
-    }
-    if has_way_back { PING_EVERY } else { WAY_BACK_CHECK_EVERY }
 }
 
 /// Detects that the peer is gone: the connection ends, or a ping is not answered.
 pub(super) async fn detect_loss(mut reader: FrameReader, shared: Arc<Shared>, peer: Arc<Peer>) -> WireError {
     let due = sleep(FIRST_PING_EVERY);
     tokio::pin!(due);
-    let mut dialled_back = Instant::now();
+    let mut way_back = WayBack {
+        seen: Instant::now(),
+        was_missing: false,
+    };
     let mut pauses = (1..FIRST_PINGS).map(|_| FIRST_PING_EVERY);
     let mut asked: Option<Instant> = None;
     loop {
@@ -54,7 +68,7 @@ pub(super) async fn detect_loss(mut reader: FrameReader, shared: Arc<Shared>, pe
                         peer.outbox.counters.round_trip_us.store(micros, Ordering::Relaxed);
                         shared.receiver.pinged(peer.id, micros);
                     }
-                    let pause = check_way_back(&shared, &peer, &mut dialled_back);
+                    let pause = way_back.check(&shared, &peer);
                     due.as_mut().reset(tokio::time::Instant::now() + pauses.next().unwrap_or(pause));
                 }
                 Ok(frame) => return WireError::Unexpected(frame.kind),
