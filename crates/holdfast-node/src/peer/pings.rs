@@ -22,39 +22,28 @@ const WAY_BACK_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The timeout of a ping. It is long, because a busy node first reads the messages that came before the ping.
 const PONG_WITHIN: Duration = Duration::from_secs(5);
 
-/// Watches the peer's connection back to us, on which its replies travel.
-struct WayBack {
-    /// When the peer last had that connection.
-    seen: Instant,
-    /// Whether the last check found none.
-    was_missing: bool,
-}
-
-impl WayBack {
-    /// Marks the peer as down if it has long had no way back. Returns the time until the next check.
-    fn check(&mut self, shared: &Shared, peer: &Peer) -> Duration {
-        let has_way_back = shared.accepted.has(peer.id);
-        if has_way_back {
-            self.seen = Instant::now();
-        }
-        // One check is not enough, because this process may have been paused, and its peers are then just reconnecting.
-        let was_missing = std::mem::replace(&mut self.was_missing, !has_way_back);
-        let is_one_way = was_missing && self.seen.elapsed() > PING_EVERY + WAY_BACK_CHECK_EVERY;
-        if peer.is_one_way.swap(is_one_way, Ordering::Relaxed) != is_one_way {
-            shared.receiver.one_way(peer.id, is_one_way);
-        }
-        if has_way_back { PING_EVERY } else { WAY_BACK_CHECK_EVERY }
+/// Marks a peer as down if it has long had no connection back to us, on which its replies would travel. Returns the time
+/// until the next check.
+///
+/// `unseen_for` is the sum of the planned times between the checks since it last had one. A clock would also count a
+/// pause of this process, after which the peers need a moment to reconnect.
+fn check_way_back(shared: &Shared, peer: &Peer, unseen_for: &mut Duration) -> Duration {
+    let has_way_back = shared.accepted.has(peer.id);
+    if has_way_back {
+        *unseen_for = Duration::ZERO;
     }
+    let is_one_way = *unseen_for >= PING_EVERY + WAY_BACK_CHECK_EVERY;
+    if peer.is_one_way.swap(is_one_way, Ordering::Relaxed) != is_one_way {
+        shared.receiver.one_way(peer.id, is_one_way);
+    }
+    if has_way_back { PING_EVERY } else { WAY_BACK_CHECK_EVERY }
 }
 
 /// Detects that the peer is gone: the connection ends, or a ping is not answered.
 pub(super) async fn detect_loss(mut reader: FrameReader, shared: Arc<Shared>, peer: Arc<Peer>) -> WireError {
     let due = sleep(FIRST_PING_EVERY);
     tokio::pin!(due);
-    let mut way_back = WayBack {
-        seen: Instant::now(),
-        was_missing: false,
-    };
+    let mut unseen_for = FIRST_PING_EVERY;
     let mut pauses = (1..FIRST_PINGS).map(|_| FIRST_PING_EVERY);
     let mut asked: Option<Instant> = None;
     loop {
@@ -68,8 +57,10 @@ pub(super) async fn detect_loss(mut reader: FrameReader, shared: Arc<Shared>, pe
                         peer.outbox.counters.round_trip_us.store(micros, Ordering::Relaxed);
                         shared.receiver.pinged(peer.id, micros);
                     }
-                    let pause = way_back.check(&shared, &peer);
-                    due.as_mut().reset(tokio::time::Instant::now() + pauses.next().unwrap_or(pause));
+                    let pause = check_way_back(&shared, &peer, &mut unseen_for);
+                    let pause = pauses.next().unwrap_or(pause);
+                    unseen_for += pause;
+                    due.as_mut().reset(tokio::time::Instant::now() + pause);
                 }
                 Ok(frame) => return WireError::Unexpected(frame.kind),
                 Err(error) => return error,
