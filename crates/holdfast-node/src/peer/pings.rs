@@ -19,20 +19,20 @@ const FIRST_PINGS: u32 = 3;
 const FIRST_PING_EVERY: Duration = Duration::from_millis(100);
 /// The time between two pings while the peer has no connection to this node.
 const WAY_BACK_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How many such checks in a row may fail. Even with the quick first pings, they outlast the backoff of a dial.
+const WAY_BACK_MISSES_MAX: u32 = FIRST_PINGS + 3;
 /// The timeout of a ping. It is long, because a busy node first reads the messages that came before the ping.
 const PONG_WITHIN: Duration = Duration::from_secs(5);
 
 /// Marks a peer as down if it has long had no connection back to us, on which its replies would travel. Returns the time
 /// until the next check.
 ///
-/// `unseen_for` is the sum of the planned times between the checks since it last had one. A clock would also count a
-/// pause of this process, after which the peers need a moment to reconnect.
-fn check_way_back(shared: &Shared, peer: &Peer, unseen_for: &mut Duration) -> Duration {
+/// `misses` counts the checks in a row that have found none. A clock would also count a pause of this process, after
+/// which the peers need a moment to reconnect.
+fn check_way_back(shared: &Shared, peer: &Peer, misses: &mut u32) -> Duration {
     let has_way_back = shared.accepted.has(peer.id);
-    if has_way_back {
-        *unseen_for = Duration::ZERO;
-    }
-    let is_one_way = *unseen_for >= PING_EVERY + WAY_BACK_CHECK_EVERY;
+    *misses = if has_way_back { 0 } else { misses.saturating_add(1) };
+    let is_one_way = *misses > WAY_BACK_MISSES_MAX;
     if peer.is_one_way.swap(is_one_way, Ordering::Relaxed) != is_one_way {
         shared.receiver.one_way(peer.id, is_one_way);
     }
@@ -43,7 +43,7 @@ fn check_way_back(shared: &Shared, peer: &Peer, unseen_for: &mut Duration) -> Du
 pub(super) async fn detect_loss(mut reader: FrameReader, shared: Arc<Shared>, peer: Arc<Peer>) -> WireError {
     let due = sleep(FIRST_PING_EVERY);
     tokio::pin!(due);
-    let mut unseen_for = FIRST_PING_EVERY;
+    let mut misses = 0;
     let mut pauses = (1..FIRST_PINGS).map(|_| FIRST_PING_EVERY);
     let mut asked: Option<Instant> = None;
     loop {
@@ -57,10 +57,8 @@ pub(super) async fn detect_loss(mut reader: FrameReader, shared: Arc<Shared>, pe
                         peer.outbox.counters.round_trip_us.store(micros, Ordering::Relaxed);
                         shared.receiver.pinged(peer.id, micros);
                     }
-                    let pause = check_way_back(&shared, &peer, &mut unseen_for);
-                    let pause = pauses.next().unwrap_or(pause);
-                    unseen_for += pause;
-                    due.as_mut().reset(tokio::time::Instant::now() + pause);
+                    let pause = check_way_back(&shared, &peer, &mut misses);
+                    due.as_mut().reset(tokio::time::Instant::now() + pauses.next().unwrap_or(pause));
                 }
                 Ok(frame) => return WireError::Unexpected(frame.kind),
                 Err(error) => return error,
