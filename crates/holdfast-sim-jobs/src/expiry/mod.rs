@@ -42,10 +42,10 @@ pub const CASES: &[&str] = &[
 ];
 pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::ExpiryByPlainRead, 3),
-    (Planted::ExpiryIgnoresRetag, 12),
+    (Planted::ExpiryIgnoresRetag, 16),
     (Planted::SuccessorUnread, 0),
     (Planted::OwnClockTrusted, 10),
-    (Planted::ReplacedRulesApplied, 21),
+    (Planted::ReplacedRulesApplied, 13),
     (Planted::MarkerExpiresBesideAbsentMember, 14),
 ];
 
