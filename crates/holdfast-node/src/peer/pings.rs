@@ -19,7 +19,7 @@ const FIRST_PINGS: u32 = 3;
 const FIRST_PING_EVERY: Duration = Duration::from_millis(100);
 /// The time between two pings while the peer has no connection to this node.
 const WAY_BACK_CHECK_EVERY: Duration = Duration::from_secs(1);
-/// How many such checks in a row may fail. Even with the quick first pings, they outlast the backoff of a dial.
+/// How many consecutive checks may find no connection from the peer. They span more than its longest reconnect backoff.
 const WAY_BACK_MISSES_MAX: u32 = FIRST_PINGS + 3;
 /// The timeout of a ping. It is long, because a busy node first reads the messages that came before the ping.
 const PONG_WITHIN: Duration = Duration::from_secs(5);
@@ -27,8 +27,8 @@ const PONG_WITHIN: Duration = Duration::from_secs(5);
 /// Marks a peer as down if it has long had no connection back to us, on which its replies would travel. Returns the time
 /// until the next check.
 ///
-/// `misses` counts the checks in a row that have found none. A clock would also count a pause of this process, after
-/// which the peers need a moment to reconnect.
+/// `misses` counts the consecutive checks that have found no such connection. A timeout would also expire while this
+/// process is suspended, before its peers had a chance to reconnect.
 fn check_way_back(shared: &Shared, peer: &Peer, misses: &mut u32) -> Duration {
     let has_way_back = shared.accepted.has(peer.id);
     *misses = if has_way_back { 0 } else { misses.saturating_add(1) };

@@ -84,7 +84,7 @@ pub(crate) async fn obstacle(
     Ok(Some((format!("the bucket {name} {why}"), what_to_do)))
 }
 
-/// Warns that the bucket was filled from elsewhere. It does not know which versions its source had at the view's time.
+/// Warns if the view's bucket is a replica, or was imported or restored. It may lack versions that its source had.
 pub(super) async fn incomplete_warning(backend: &Backend, view: &PastView) -> Option<String> {
     let bucket = backend.client.bucket(&view.bucket).await.ok()??;
     let (origin, shown) = match bucket.settings.import {

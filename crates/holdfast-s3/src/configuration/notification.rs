@@ -230,7 +230,8 @@ impl NotificationRules {
 }
 
 impl NotificationRule {
-    /// The webhook that releases before 0.5.0 took an ARN of NATS to name. It gets the events until the rule's own exists.
+    /// The fallback webhook for `arn:minio:sqs::ID:nats`. Releases before 0.5.0 sent those events to the webhook `nats`,
+    /// which still gets them until the webhook `ID.nats` exists.
     pub fn former_receiver(&self) -> Option<&'static str> {
         self.has_nats_arn.then_some("nats")
     }

@@ -86,7 +86,7 @@ impl World {
     fn find_unoffered(&self, monitor: &mut Monitor, member: usize, handover: &Handover) -> Option<String> {
         let (of, node) = (&self.members[member], self.node_of(member)?);
         let (layout, registry) = (node.layout(), node.registry());
-        // A layout with a witness counts as having codes, even in a run without any.
+        // A layout with a witness handles pieces, even in a run without erasure codes.
         let mut offers = (handover.offers.iter()).filter(|_| !layout.handles_pieces() || !self.has_codes());
         offers.find_map(|(chunk, offered)| {
             let header = of

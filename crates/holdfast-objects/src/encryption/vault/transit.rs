@@ -140,7 +140,7 @@ impl VaultSettings {
         let text = text_file::read(&self.token_file, TOKEN_BYTES_MAX)
             .map_err(|error| unreachable(format!("--vault-token-file cannot be read: {error}")))?;
         let token = text.trim();
-        // Such a file holds the JSON of a wrapped token, or an assignment for a shell.
+        // Catch two common mistakes: a file with Vault's JSON response, or with a line `VAULT_TOKEN=...`.
         let has_other_form = token.starts_with('{') || token.contains("_TOKEN=");
         if token.is_empty() || has_other_form || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(unreachable("--vault-token-file must hold a token, and nothing else"));
