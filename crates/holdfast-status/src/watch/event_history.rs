@@ -3,30 +3,33 @@
 //! Events are stored unformatted. Formatting looks up names in the whole cluster, and most events
 //! are never read.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
+use std::mem::{Discriminant, discriminant};
 
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_objects::server::EventNotice;
 
-/// How many recent events are kept about nodes, and how many about keys.
+/// How many recent events of each kind are kept.
 const KEPT_MAX: usize = 100;
 
-/// Recent events. Events about single keys are kept separately, because there are many and they
-/// would displace those about nodes.
+/// `None` stands for the notices of missed events.
+type Kind = Option<Discriminant<ClusterEvent>>;
+
+/// Recent events, each with its sequence number. Every kind has its own limit, because thousands of read repairs
+/// would otherwise displace a rare event, such as a lost copy.
 #[derive(Default)]
 pub(super) struct EventHistory {
     count: u64,
-    of_nodes: VecDeque<(u64, EventNotice)>,
-    of_keys: VecDeque<(u64, EventNotice)>,
+    by_kind: HashMap<Kind, VecDeque<(u64, EventNotice)>>,
 }
 
 impl EventHistory {
     pub(super) fn keep(&mut self, notice: EventNotice) {
-        let kept = if is_of_key(&notice) {
-            &mut self.of_keys
-        } else {
-            &mut self.of_nodes
+        let kind = match &notice {
+            EventNotice::Happened { event, .. } => Some(discriminant(event)),
+            EventNotice::Missed(_) => None,
         };
+        let kept = self.by_kind.entry(kind).or_default();
         if kept.len() == KEPT_MAX {
             kept.pop_front();
         }
@@ -36,34 +39,10 @@ impl EventHistory {
 
     /// All events, oldest first.
     pub(super) fn all(&self) -> Vec<EventNotice> {
-        let mut all: Vec<_> = self.of_nodes.iter().chain(&self.of_keys).collect();
+        let mut all: Vec<_> = self.by_kind.values().flatten().collect();
         all.sort_by_key(|(number, _)| *number);
         all.into_iter().map(|(_, notice)| notice.clone()).collect()
     }
-}
-
-/// Whether an event is about a single key. There may be thousands of these a second.
-const fn is_of_key(notice: &EventNotice) -> bool {
-    use ClusterEvent::{
-        ChunkShort, CodingMismatch, CopiesLost, HintDelivered, HintStored, Mended, PiecesDiffer, Repaired,
-        SiblingsMade, SiblingsResolved,
-    };
-    matches!(
-        notice,
-        EventNotice::Happened {
-            event: HintStored { .. }
-                | HintDelivered { .. }
-                | Repaired { .. }
-                | Mended { .. }
-                | CopiesLost { .. }
-                | PiecesDiffer { .. }
-                | CodingMismatch { .. }
-                | ChunkShort { .. }
-                | SiblingsMade { .. }
-                | SiblingsResolved { .. },
-            ..
-        }
-    )
 }
 
 #[cfg(test)]
@@ -78,26 +57,33 @@ mod tests {
         EventNotice::Happened { at_ms: 1, event }
     }
 
-    fn stored(key: usize) -> EventNotice {
-        let of = ObjectKey {
+    fn object(key: usize) -> ObjectKey {
+        ObjectKey {
             bucket: BucketId(1),
             key: key.to_string(),
-        };
-        happened(ClusterEvent::HintStored { home: NodeId(2), of })
+        }
+    }
+
+    fn stored(key: usize) -> EventNotice {
+        let (home, of) = (NodeId(2), object(key));
+        happened(ClusterEvent::HintStored { home, of })
     }
 
     #[test]
-    fn events_of_keys_do_not_displace_events_of_nodes() {
+    fn frequent_events_displace_only_their_own_kind() {
         let down = happened(ClusterEvent::MemberDown(NodeId(2)));
+        let (home, of) = (NodeId(2), object(0));
+        let delivered = happened(ClusterEvent::HintDelivered { home, of });
         let mut past = EventHistory::default();
         past.keep(down.clone());
+        past.keep(delivered.clone());
         for key in 0..KEPT_MAX + 50 {
             past.keep(stored(key));
         }
         past.keep(happened(ClusterEvent::Rejoined));
         let all = past.all();
-        assert_eq!(all.len(), KEPT_MAX + 2);
-        assert_eq!((&all[0], &all[1]), (&down, &stored(50)));
+        assert_eq!(all.len(), KEPT_MAX + 3);
+        assert_eq!(all[..3], [down, delivered, stored(50)]);
         assert_eq!(all.last(), Some(&happened(ClusterEvent::Rejoined)));
     }
 }
