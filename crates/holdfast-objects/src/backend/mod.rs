@@ -191,11 +191,15 @@ impl Backend {
         refuse_until_upgraded(self.server.view().has_member_below(level))
     }
 
-    /// Like [`Self::require_level`], for a setting that an older gateway would mishandle too. Only the gateways that are
-    /// connected to this node are known.
+    /// Like [`Self::require_level`], for a setting that an older gateway would mishandle too.
     pub(crate) fn require_level_of_gateways_too(&self, level: u16) -> BackendResult<()> {
-        refuse_until_upgraded(self.running_node().is_some_and(|node| node.has_gateway_below(level)))?;
-        self.require_level(level)
+        refuse_until_upgraded(self.has_member_or_gateway_below(level))
+    }
+
+    /// Only the gateways that are connected to this node are known.
+    pub(crate) fn has_member_or_gateway_below(&self, level: u16) -> bool {
+        self.running_node().is_some_and(|node| node.has_gateway_below(level))
+            || self.server.view().has_member_below(level)
     }
 
     /// The canonical id of the cluster, which owns the buckets without a user.

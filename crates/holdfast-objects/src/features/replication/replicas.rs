@@ -215,12 +215,10 @@ pub async fn site(backend: &Backend, _: Operator, name: &str) -> RequestResult<R
     backend.require_node("replicas")?;
     let bucket = backend.client.read_bucket(name).await?;
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
-    let node = backend.running_node();
-    let has_older_gateway = node.is_some_and(|node| node.has_gateway_below(LEVEL_OF_0_4));
     Ok(ReplicationSite {
         origin: OriginBinding::read(backend, bucket.settings.id).await?,
         now_ms: backend.agreed_ms(),
-        can_demote: !has_older_gateway && !backend.server.view().has_member_below(LEVEL_OF_0_4),
+        can_demote: !backend.has_member_or_gateway_below(LEVEL_OF_0_4),
         bucket,
     })
 }
