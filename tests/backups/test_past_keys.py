@@ -354,6 +354,14 @@ def test_the_status_names_a_key_a_day_before_it_expires(site):
 
 @soak
 @one_node
+def test_a_key_whose_time_has_ended_is_told_so(site):
+    past = client_of(site, site.result("key", "create", "drill", "--bucket", BUCKET, "--at", wrecked(site), "--for", "1s"))
+    time.sleep(2)
+    assert "`--for` has not ended" in error_of(past.get_object, Key="kept")["Message"]
+
+
+@soak
+@one_node
 def test_apply_declares_and_exports_the_key(site):
     then = wrecked(site)
     keep_versions(site.s3(), 9000)

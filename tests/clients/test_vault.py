@@ -219,6 +219,8 @@ def test_the_disks_of_a_machine_outlast_outages_and_start_without_vault(vault, n
     machine.start(disks, *flags)
     found = wait_for_findings(machine, "master_key_missing", "vault_unreachable", on=names)
     assert "--vault-token-file cannot be read" in found["vault_unreachable"]["message"]
+    vault.token_file.write_text('{"token":"unread"}')
+    wait_for_status(lambda: machine.findings()["vault_unreachable"]["message"], lambda message: "must hold a token" in message)
     (work / "token").rename(vault.token_file)
     found = wait_for_findings(machine, "master_key_missing", "vault_sealed", on=names)
     wait_for_status(lambda: machine.findings()["master_key_missing"]["what_to_do"], lambda advice: "unseal" in advice)
@@ -273,11 +275,24 @@ def test_an_expired_token_costs_the_key_until_it_is_renewed(vault, new_site):
         assert_only_plain_is_served(site, *endpoints)
         # Load balancers keep the nodes, since none is better off.
         until(lambda: all(map(is_ready, site.cluster.rest_endpoints)))
-        assert "permission denied" in failed_check(site, vault.settings())
+        complaint = failed_check(site, vault.settings())
+        assert "permission denied" in complaint and "(at transit/" in complaint
         vault.new_token()
         wait_for_findings(site)
         until(lambda: gateway_shows(0))
         assert_served(site, *endpoints)
+
+
+@soak
+def test_an_outage_does_not_hide_that_the_key_is_missing(vault, new_site):
+    site = new_site(nodes=3, settings=as_lines(quick(vault)))
+    fill(site)
+    vault.new_token(ttl="1s")
+    until(lambda: "master_key_forgotten" in site.findings())
+    site.kill(2)
+    until(lambda: "node_down" in site.findings())
+    risk = site.rest("GET", "/v1/cluster")["diagnosis"]["risk"]
+    assert "encrypted objects fail" in risk and "All requests work" not in risk
 
 
 @soak
