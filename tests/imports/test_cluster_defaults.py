@@ -49,6 +49,8 @@ def store(request, work, receiver):
     if request.param == "minio":
         variables = {"MINIO_NOTIFY_WEBHOOK_ENABLE_hook": "on", "MINIO_NOTIFY_WEBHOOK_ENDPOINT_hook": receiver.url}
         with stores.minio(work.parent / "minio", variables=variables) as minio:
+            # MinIO serves its root user before it has loaded its other users, and fails its health checks until then.
+            minio.mc("ready", "old")
             minio.s3().create_bucket(Bucket="box")
             yield minio
         return
