@@ -22,6 +22,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const WITHOUT_UPGRADES: &str = "not old_release";
 /// This test needs an optimised program, so it has a step of its own.
 const EIGHT_HOSTS: &str = "tests/clients/test_eight_hosts.py";
+/// The whole matrix takes hours, so each of its clusters has a step.
+const DAMAGE_MATRIX: &str = "tests/damage/test_matrix.py";
 
 const SOAK: Sequence = Sequence {
     command: "soak",
@@ -102,9 +104,27 @@ const SOAK: Sequence = Sequence {
         },
         Step {
             name: "tests/damage",
-            proves: "no damaged file makes a node lie, and the advice saves what is intact",
+            proves: "the advice and the salvage save what is intact",
             is_beside: false,
-            run: || pytest::soak(&["tests/damage", "-m", WITHOUT_UPGRADES, "--dist=loadgroup"]),
+            run: || pytest::soak(&["tests/damage", "-m", WITHOUT_UPGRADES, "--ignore", DAMAGE_MATRIX]),
+        },
+        Step {
+            name: "matrix-one",
+            proves: "no damaged file makes a single node lie",
+            is_beside: false,
+            run: || damage_matrix("one-node"),
+        },
+        Step {
+            name: "matrix-three",
+            proves: "the same for three nodes, of which one is down",
+            is_beside: false,
+            run: || damage_matrix("three-nodes"),
+        },
+        Step {
+            name: "matrix-six",
+            proves: "the same for six disks with 4+2, which also heal",
+            is_beside: false,
+            run: || damage_matrix("six-disks"),
         },
         Step {
             name: "tests/faults",
@@ -285,6 +305,11 @@ fn other_directories() -> Outcome {
 fn clients(markers: &str) -> Outcome {
     let markers = format!("({markers}) and not heavy and {WITHOUT_UPGRADES}");
     pytest::soak(&["tests/clients", "-m", &markers])
+}
+
+fn damage_matrix(cluster: &str) -> Outcome {
+    // A cell waits for most of its time, so two cores serve six.
+    pytest::soak(&[DAMAGE_MATRIX, "-k", cluster, "--numprocesses=6", "--dist=loadgroup"])
 }
 
 fn eight_hosts() -> Outcome {
