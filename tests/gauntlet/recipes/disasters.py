@@ -15,6 +15,7 @@ from gauntlet.sites import REAL_DAY_S, patiently, wait_for
 
 BLOCKS = manual.blocks_by_heading("operate/disasters.md")
 RESTORED = f"{BUCKET}-restored"
+FAILED = "the failback has ended with"
 
 
 def keep_history(world):
@@ -194,8 +195,9 @@ def the_site_is_lost(world):
     base, there = model.snapshot(), model.snapshot()
     world.writer().write_some(share=draws.choice([0, 0.3]))
     first.power_off()
-    writer = world.writer(second, there)
+    writer, markers = world.writer(second, there), markers_of(second)
     writer.undelete_some(second)
+    removed_markers = markers - markers_of(second)
     writer.retag_some()
     writer.write_some(share=0.4)
     world.compare("the promoted replica", second.inventory(BUCKET), there)
@@ -209,13 +211,39 @@ def the_site_is_lost(world):
         if first.day_s == SHORT_DAY_S:
             world.let_days_pass()
     here = model.snapshot()
-    shown = first.run(fail_back, SECOND_REST=second.servers[0].cluster.rest_endpoints[0])
+    shown = first.run(f"{fail_back.strip()} || echo {FAILED} $?", SECOND_REST=second.servers[0].cluster.rest_endpoints[0])
+    if re.search(rf"{FAILED} \d", shown):
+        remove_refused_markers(world, shown, removed_markers)
     has_whole_queue = is_rebuilt or "The queue is incomplete" not in shown
     model.keys = {name: failed_back(base[name], here[name], there[name], has_whole_queue) for name in NAMES}
     if is_rebuilt:
         world.set_rules()
     world.update_rules()
     judge_unsent(world, base, here)
+
+
+def markers_of(site, without_current=False):
+    listed = patiently("a listing", lambda: site.store.versions(BUCKET))
+    end = -1 if without_current else None
+    return {(name, version_id) for name, versions in listed.items() for version_id, etag in versions[:end] if not etag}
+
+
+def remove_refused_markers(world, shown, removed_markers):
+    """A failback with an incomplete queue keeps old markers that clients have removed at the second site. That site refuses them for an
+    hour and a half (docs/reference/limits.md), so the command ends with 6. No other failure is allowed, and nothing else may differ."""
+    first, refusal = world.first, "is not sent: the replica refuses version {}: The version was removed here"
+    refused = {(name, version_id) for name, version_id in removed_markers if refusal.format(version_id) in shown}
+    noncurrent = markers_of(first, without_current=True)
+    expected = ("The queue is incomplete", "takes writes again", f"error: {len(refused)} key", f"{FAILED} 6")
+    if not refused or not refused <= noncurrent or not all(text in shown for text in expected):
+        first.has_failed = True
+        world.tally.violation(f"the failback fails: {shown}")
+        return
+    world.tally.say(f"the second site refuses markers that it has removed: {sorted(refused)}")
+    writer = world.writer()
+    for name, version_id in sorted(removed_markers & noncurrent):
+        writer.send("DELETE", name, versionId=version_id)
+    first.command("replication", "sync", BUCKET)
 
 
 def judge_unsent(world, base, here):
