@@ -122,6 +122,11 @@ pub async fn open_object<'a>(
     });
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
     confine(backend, ruling, caller, &bucket, wanted).await?;
+    // A bucket without versioning would take the id `null` for the current version. Other ids stay refused, because the
+    // request was judged without `GetObjectVersion`.
+    let reads_null = version.is_some_and(VersionName::is_null) && wanted.action.starts_with("GetObject");
+    let assumed = reads_null.then(|| backend.with_possible_versions(&bucket));
+    let bucket = assumed.flatten().unwrap_or(bucket);
     Ok(OpenObject {
         version: checked_version(&bucket, version)?,
         bucket: OpenBucket::seen_by(caller, bucket),

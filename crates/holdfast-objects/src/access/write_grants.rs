@@ -49,6 +49,9 @@ pub(crate) async fn require_own_siblings(
         let owner = Attributes::of(sibling).owner();
         sibling.content.is_deletion() || (owner.is_some() && owner == caller.writer_id())
     };
+    let assumed = object.backend.with_possible_versions(object.bucket);
+    let bucket = assumed.as_deref().unwrap_or(object.bucket);
+    let object = RecordRef { bucket, ..object };
     let mut records = vec![object.read_for_client(None, WantedBodies::None).await?.record];
     if object.bucket.settings.versioning == Versioning::Suspended {
         // With versioning suspended, also check the null version: the write replaces it even if it is not current.

@@ -175,13 +175,16 @@ async fn list_for_client(
     backend: &Backend,
     bucket: &Bucket,
     past_ms: Option<u64>,
-    list: List,
+    mut list: List,
 ) -> BackendResult<ListOutcome> {
     if let Some(at_ms) = past_ms {
         return backend.hooks.list_past(backend, list, at_ms).await;
     }
     if bucket.settings.is_importing() {
         return backend.hooks.list_on_miss(backend, bucket, list).await;
+    }
+    if let Some(assumed) = backend.with_possible_versions(bucket) {
+        list.settings.versioning = assumed.settings.versioning;
     }
     Ok(if list.scope.allows_short_page {
         backend.client.list_in_time(list).await?

@@ -36,6 +36,8 @@ const RENEWED_TO_PASS_ON: Duration = Duration::from_millis(500);
 const PASSED_ON_AGE_MAX: Duration = Duration::from_millis(750);
 /// How long a request waits for a majority to confirm a row. A gateway tries a second node sooner.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(3);
+/// How long a row may stay in use after a failed confirmation: as long as the waiver of a timeout, and one more lease.
+const UNCONFIRMED_FOR: Duration = CONFIRMATION_WAIT.saturating_add(LEASE).saturating_add(LEASE);
 /// The number of per-row leases from which the expired ones are evicted.
 const LEASES_TIDIED_FROM: usize = 10_000;
 
@@ -73,6 +75,12 @@ impl ClusterClient {
             return None;
         }
         self.inner.handler.registry_version()
+    }
+
+    /// Whether requests may be using a cached row that no majority has confirmed, and that may thus be outdated.
+    #[must_use]
+    pub fn uses_unconfirmed_rows(&self) -> bool {
+        self.inner.leases.is_unconfirmed()
     }
 
     fn registry_lease(&self) -> Lease {
@@ -196,7 +204,11 @@ impl ClusterClient {
     async fn confirm(self, known: RegistryEntry) -> EntryRead {
         let (leases, row_key, asked_at) = (&self.inner.leases, known.row_key(), Instant::now());
         leases.row_reads.fetch_add(1, Ordering::Relaxed);
-        match timeout(CONFIRMATION_WAIT, self.clone().current_entry(row_key.clone())).await {
+        let answer = timeout(CONFIRMATION_WAIT, self.clone().current_entry(row_key.clone())).await;
+        if !matches!(answer, Ok(Ok(_) | Err(ReadFault::Overloaded))) {
+            leases.note_unconfirmed();
+        }
+        match answer {
             Ok(Ok(current)) => {
                 leases.waive_until(None);
                 if current.as_ref() != Some(&known) {
@@ -278,12 +290,31 @@ pub(in crate::cluster) struct Leases {
     /// After a timeout, no request waits for a majority before this time. One time serves all rows,
     /// or a request would wait once for its key and once more for its bucket.
     waived_until: Mutex<Option<Instant>>,
+    /// When a confirmation last failed, and whether that time is set. The flag saves each read a lock.
+    unconfirmed_at: Mutex<Option<Instant>>,
+    has_unconfirmed: AtomicBool,
     row_reads: AtomicU64,
     changes_confirmed: AtomicU64,
     changes_delayed: AtomicU64,
 }
 
 impl Leases {
+    fn note_unconfirmed(&self) {
+        let mut at = self.unconfirmed_at.lock();
+        *at = Some(Instant::now());
+        self.has_unconfirmed.store(true, Ordering::Relaxed);
+    }
+
+    fn is_unconfirmed(&self) -> bool {
+        if !self.has_unconfirmed.load(Ordering::Relaxed) {
+            return false;
+        }
+        let mut at = self.unconfirmed_at.lock();
+        at.take_if(|at| at.elapsed() > UNCONFIRMED_FOR);
+        self.has_unconfirmed.store(at.is_some(), Ordering::Relaxed);
+        at.is_some()
+    }
+
     fn was_used_within(&self, time: Duration) -> bool {
         let mut used = self.used.lock();
         if self.is_used.swap(false, Ordering::Relaxed) {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use holdfast_core::types::amendment::Amendment;
-use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::types::bucket::{Bucket, Conflict, Versioning};
 use holdfast_core::types::condition::{Unmet, WriteCondition};
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId, VersionId};
@@ -117,6 +117,17 @@ fn is_met(written: BackendResult<PutOutcome>) -> BackendResult<bool> {
 }
 
 impl Backend {
+    /// The bucket by which a client must read, if this server may have missed that versioning was enabled (rule V4).
+    /// Reading only the null version would then miss acknowledged writes. A suspended bucket is read for both.
+    pub(crate) fn with_possible_versions(&self, bucket: &Bucket) -> Option<Arc<Bucket>> {
+        let may_be_enabled = bucket.settings.versioning == Versioning::Off && bucket.conflict != Conflict::Siblings;
+        (may_be_enabled && self.client.uses_unconfirmed_rows()).then(|| {
+            let mut assumed = bucket.clone();
+            assumed.settings.versioning = Versioning::Suspended;
+            Arc::new(assumed)
+        })
+    }
+
     /// Looks up the client-visible name of a version by its id. `None` for an imported version that no longer exists.
     pub async fn version_name(&self, bucket: &str, key: &str, id: VersionId) -> BackendResult<Option<VersionName>> {
         if !id.is_foreign() {
@@ -203,7 +214,9 @@ impl<'a> RecordRef<'a> {
         if self.bucket.settings.is_importing() {
             return self.backend.hooks.read_on_miss(self, r, bodies).await;
         }
-        self.read(r, bodies).await
+        let assumed = self.backend.with_possible_versions(self.bucket);
+        let bucket = assumed.as_deref().unwrap_or(self.bucket);
+        RecordRef { bucket, ..self }.read(r, bodies).await
     }
 
     /// During an import, copies the key from the source now, for a request whose outcome depends on the object.
