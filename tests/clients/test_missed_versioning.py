@@ -23,8 +23,9 @@ def test_reads_do_not_miss_the_new_versions(site):
     site.kill(1)
     s3.put_bucket_versioning(Bucket="photos", VersioningConfiguration={"Status": "Enabled"})
     expected = {key: 404 if number % 4 == 0 else b"new" for number, key in enumerate(KEYS)}
+    version_ids = {}
     for key in KEYS:
-        s3.put_object(Bucket="photos", Key=key, Body=b"new")
+        version_ids[key] = s3.put_object(Bucket="photos", Key=key, Body=b"new")["VersionId"]
         if expected[key] == 404:
             s3.delete_object(Bucket="photos", Key=key)
     site.kill(3, 4, 5, 6)
@@ -41,6 +42,7 @@ def test_reads_do_not_miss_the_new_versions(site):
             for number, key in enumerate(KEYS):
                 assert (answer := read(key)) in (expected[key], 503), key
                 assert read(key, VersionId="null") in (404 if number % 2 else b"old", 503), key
+                assert read(key, VersionId=version_ids[key]) in (b"new", 503), key
                 served.add(answer)
         return served >= {404, b"new"}
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
+use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::dot_text::dot_text;
 use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_node::cluster::PoolShare;
@@ -29,6 +30,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 200;
 struct ListPager {
     backend: Arc<Backend>,
     bucket: OpenBucket,
+    settings: BucketSettings,
     request: v1::ListObjectsRequest,
     /// Set for a point-in-time listing: the time, and the client, who is authorized again for each page.
     past: Option<(u64, Caller)>,
@@ -49,6 +51,7 @@ pub(super) async fn list(
     };
     let bucket = access::open_bucket(&backend, caller, &request.bucket, wanted).await?;
     let walk = ListPager {
+        settings: backend.settings_for_listing(&bucket),
         backend,
         bucket,
         request,
@@ -103,7 +106,7 @@ impl ListPager {
 
     async fn page_now(&self, count_max: u32) -> ApiResult<v1::ListObjectsResponse> {
         let page = List {
-            settings: self.bucket.settings,
+            settings: self.settings,
             prefix: self.request.prefix.clone(),
             delimiter: self.request.delimiter.clone(),
             after: self.request.after.clone(),

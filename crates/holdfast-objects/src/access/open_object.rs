@@ -3,11 +3,13 @@
 //! **Invariant**: such a request is judged in the read that returns its sibling. A judgement before that
 //! read would let a stranger have the private object that has replaced a public one in between.
 
+use std::sync::Arc;
+
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::Dot;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{GetOutcome, WantedBodies};
-use holdfast_s3::error::ErrorCode::InvalidArgument;
+use holdfast_s3::error::ErrorCode::{InvalidArgument, ServiceUnavailable};
 use holdfast_s3::model::acl::AclPermission;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::VersionName;
@@ -122,11 +124,12 @@ pub async fn open_object<'a>(
     });
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
     confine(backend, ruling, caller, &bucket, wanted).await?;
-    // A bucket without versioning would take the id `null` for the current version. Other ids stay refused, because the
-    // request was judged without `GetObjectVersion`.
-    let reads_null = version.is_some_and(VersionName::is_null) && wanted.action.starts_with("GetObject");
-    let assumed = reads_null.then(|| backend.with_possible_versions(&bucket));
-    let bucket = assumed.flatten().unwrap_or(bucket);
+    let bucket = match version {
+        Some(version) if READING_ACTIONS.contains(&wanted.action) => {
+            bucket_for_version(backend, bucket, wanted.action, version)?
+        }
+        _ => bucket,
+    };
     Ok(OpenObject {
         version: checked_version(&bucket, version)?,
         bucket: OpenBucket::seen_by(caller, bucket),
@@ -134,6 +137,24 @@ pub async fn open_object<'a>(
         key: wanted.key,
         pending,
     })
+}
+
+/// The bucket in which to read a named version. If this server may have missed that versioning was enabled, it would take
+/// the id `null` for the current version. It then only serves `null`, because the request was judged without the rights
+/// on versions, and an amendment would carry outdated settings.
+fn bucket_for_version(
+    backend: &Backend,
+    bucket: Arc<Bucket>,
+    action: &str,
+    version: &VersionName,
+) -> BackendResult<Arc<Bucket>> {
+    match backend.with_possible_versions(&bucket) {
+        None => Ok(bucket),
+        Some(assumed) if version.is_null() && action.starts_with("Get") => Ok(assumed),
+        Some(_) => Err(ServiceUnavailable
+            .because("No majority of the nodes answers, so the bucket's versioning is unknown. Please try again.")
+            .into()),
+    }
 }
 
 /// Refuses a version id in a bucket that never had versioning, as AWS does.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use holdfast_core::types::amendment::Amendment;
-use holdfast_core::types::bucket::{Bucket, Conflict, Versioning};
+use holdfast_core::types::bucket::{Bucket, BucketSettings, Conflict, Versioning};
 use holdfast_core::types::condition::{Unmet, WriteCondition};
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId, VersionId};
@@ -121,11 +121,18 @@ impl Backend {
     /// Reading only the null version would then miss acknowledged writes. A suspended bucket is read for both.
     pub(crate) fn with_possible_versions(&self, bucket: &Bucket) -> Option<Arc<Bucket>> {
         let may_be_enabled = bucket.settings.versioning == Versioning::Off && bucket.conflict != Conflict::Siblings;
-        (may_be_enabled && self.client.uses_unconfirmed_rows()).then(|| {
+        (may_be_enabled && !bucket.settings.is_importing() && self.client.uses_unconfirmed_rows()).then(|| {
             let mut assumed = bucket.clone();
             assumed.settings.versioning = Versioning::Suspended;
             Arc::new(assumed)
         })
+    }
+
+    /// The settings for a listing that keeps its bucket over many pages, and so may outlast the doubt about versioning.
+    #[must_use]
+    pub fn settings_for_listing(&self, bucket: &Bucket) -> BucketSettings {
+        let assumed = self.with_possible_versions(bucket);
+        assumed.map_or(bucket.settings, |assumed| assumed.settings)
     }
 
     /// Looks up the client-visible name of a version by its id. `None` for an imported version that no longer exists.
