@@ -22,7 +22,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const WITHOUT_UPGRADES: &str = "not old_release";
 /// This test needs an optimised program, so it has a step of its own.
 const EIGHT_HOSTS: &str = "tests/clients/test_eight_hosts.py";
-/// The whole matrix takes hours, so each of its clusters has a step.
+/// The matrix of damaged files takes hours, so `soak` has one step for each cluster shape in it.
 const DAMAGE_MATRIX: &str = "tests/damage/test_matrix.py";
 
 const SOAK: Sequence = Sequence {
@@ -308,7 +308,7 @@ fn clients(markers: &str) -> Outcome {
 }
 
 fn damage_matrix(cluster: &str) -> Outcome {
-    // A cell waits for most of its time, so two cores serve six.
+    // These tests mostly wait for nodes to start and heal, so six workers share two cores.
     pytest::soak(&[DAMAGE_MATRIX, "-k", cluster, "--numprocesses=6", "--dist=loadgroup"])
 }
 

@@ -139,9 +139,9 @@ pub async fn open_object<'a>(
     })
 }
 
-/// The bucket in which to read a named version. If this server may have missed that versioning was enabled, it would take
-/// the id `null` for the current version. It then only serves `null`, because the request was judged without the rights
-/// on versions, and an amendment would carry outdated settings.
+/// Returns the bucket for a request with a version id. While the cached versioning state may be stale (rule V4), only
+/// reads of the id `null` are served. Other ids get 503, because the request was authorized without `GetObjectVersion`.
+/// So do changes of tags and ACLs, which could be applied to the current version instead of the named one.
 fn bucket_for_version(
     backend: &Backend,
     bucket: Arc<Bucket>,

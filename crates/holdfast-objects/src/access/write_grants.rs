@@ -49,6 +49,7 @@ pub(crate) async fn require_own_siblings(
         let owner = Attributes::of(sibling).owner();
         sibling.content.is_deletion() || (owner.is_some() && owner == caller.writer_id())
     };
+    // If the cached versioning state may be stale, both the current and the null version must be checked.
     let assumed = object.backend.with_possible_versions(object.bucket);
     let bucket = assumed.as_deref().unwrap_or(object.bucket);
     let object = RecordRef { bucket, ..object };

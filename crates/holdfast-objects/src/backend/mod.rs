@@ -196,7 +196,7 @@ impl Backend {
         refuse_until_upgraded(self.has_member_or_gateway_below(level))
     }
 
-    /// Only the gateways that are connected to this node are known.
+    /// Whether a member, or a gateway that is connected to this node, is below this format level.
     pub(crate) fn has_member_or_gateway_below(&self, level: u16) -> bool {
         self.running_node().is_some_and(|node| node.has_gateway_below(level))
             || self.server.view().has_member_below(level)

@@ -12,7 +12,7 @@ use holdfast_objects::server::EventNotice;
 /// How many recent events of each kind are kept.
 const KEPT_MAX: usize = 100;
 
-/// `None` stands for the notices of missed events.
+/// The variant of a `ClusterEvent`, or `None` for `EventNotice::Missed`.
 type Kind = Option<Discriminant<ClusterEvent>>;
 
 /// Recent events, each with its sequence number. Every kind has its own limit, because thousands of read repairs

@@ -36,7 +36,8 @@ const RENEWED_TO_PASS_ON: Duration = Duration::from_millis(500);
 const PASSED_ON_AGE_MAX: Duration = Duration::from_millis(750);
 /// How long a request waits for a majority to confirm a row. A gateway tries a second node sooner.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(3);
-/// How long a row may stay in use after a failed confirmation: as long as the waiver of a timeout, and one more lease.
+/// How long cached rows count as unconfirmed after a majority read has failed. After a timeout, requests skip that read
+/// for `CONFIRMATION_WAIT + LEASE`, and one more lease is a safety margin.
 const UNCONFIRMED_FOR: Duration = CONFIRMATION_WAIT.saturating_add(LEASE).saturating_add(LEASE);
 /// The number of per-row leases from which the expired ones are evicted.
 const LEASES_TIDIED_FROM: usize = 10_000;
@@ -290,8 +291,9 @@ pub(in crate::cluster) struct Leases {
     /// After a timeout, no request waits for a majority before this time. One time serves all rows,
     /// or a request would wait once for its key and once more for its bucket.
     waived_until: Mutex<Option<Instant>>,
-    /// When a confirmation last failed, and whether that time is set. The flag saves each read a lock.
+    /// When a majority read of a cached row last failed. It is cleared after [`UNCONFIRMED_FOR`].
     unconfirmed_at: Mutex<Option<Instant>>,
+    /// Whether `unconfirmed_at` is set, so that gets and listings in a healthy cluster need not take its mutex.
     has_unconfirmed: AtomicBool,
     row_reads: AtomicU64,
     changes_confirmed: AtomicU64,

@@ -117,8 +117,9 @@ fn is_met(written: BackendResult<PutOutcome>) -> BackendResult<bool> {
 }
 
 impl Backend {
-    /// The bucket by which a client must read, if this server may have missed that versioning was enabled (rule V4).
-    /// Reading only the null version would then miss acknowledged writes. A suspended bucket is read for both.
+    /// Returns a copy of the bucket with versioning suspended, if this server's cached row may be stale and versioning may
+    /// have been enabled since (rule V4). Reads with that copy find the current version. With versioning off, they would
+    /// read only the null version, and miss acknowledged writes.
     pub(crate) fn with_possible_versions(&self, bucket: &Bucket) -> Option<Arc<Bucket>> {
         let may_be_enabled = bucket.settings.versioning == Versioning::Off && bucket.conflict != Conflict::Siblings;
         (may_be_enabled && !bucket.settings.is_importing() && self.client.uses_unconfirmed_rows()).then(|| {
@@ -128,7 +129,8 @@ impl Backend {
         })
     }
 
-    /// The settings for a listing that keeps its bucket over many pages, and so may outlast the doubt about versioning.
+    /// The bucket's settings for all pages of a streamed listing. They are fixed when the stream opens, because it keeps
+    /// its stale bucket row even after [`Self::with_possible_versions`] has gone back to returning `None`.
     #[must_use]
     pub fn settings_for_listing(&self, bucket: &Bucket) -> BucketSettings {
         let assumed = self.with_possible_versions(bucket);
