@@ -295,6 +295,8 @@ pub enum Planted {
     DoomedByTombstone,
     /// Bug against C4: A delayed put is retried, and overwrites a later conditional write.
     PutRisesAboveRound,
+    /// Bug against C9: A home treats a plain put as usual after it has promised a round, which then hides the put.
+    RoundHidesMissedPut,
     /// Bug against C7: A tombstone is collected although its key has an acceptor state, which could restore the deleted
     /// value.
     TombstoneBesideRegister,

@@ -1,4 +1,4 @@
-//! Rounds: conditional writes, and all writes of strict buckets (rules C1 to C5, C8).
+//! Rounds: conditional writes, and all writes of strict buckets (rules C1 to C5, C8, C9).
 //!
 //! The writes of a key wait in a queue, and one round decides all that wait:
 //!
@@ -8,11 +8,14 @@
 //! 3. `propose.rs` asks the homes to accept that record. With a majority it is chosen.
 //! 4. `commit.rs` has the homes merge the record into their own, and answers the clients.
 //!
+//! `strict_read.rs` and `missed_write.rs` delay a home's answers that a round in flight would make wrong.
+//!
 //! Writes go to the first home that answers, so that rounds seldom compete. Safety never depends on
 //! that: any node may run a round at any time.
 
 mod commit;
 mod decide;
+mod missed_write;
 mod propose;
 mod strict_read;
 mod versions;
@@ -37,6 +40,11 @@ use crate::types::quorum::{Tally, Vote, majority};
 use crate::wire::request::WriteFault;
 
 pub(crate) use crate::coordinators::round::write::Intent;
+
+/// When a request that waits for a round polls again, in microseconds. The interval grows with the wait.
+fn poll_after_us(waited_us: u64) -> u64 {
+    (waited_us / 4).max(500)
+}
 
 /// The most writes that may be queued for the rounds of one key.
 const QUEUED_PER_KEY_MAX: usize = 1_024;

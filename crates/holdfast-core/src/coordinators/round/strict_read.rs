@@ -8,6 +8,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use crate::coordinators::round::poll_after_us;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::acceptor::AwaitedRound;
@@ -26,8 +27,6 @@ use crate::wire::request::{Answer, ClientRequest, ReadFault, Request, SALVAGE_RE
 const FINISH_AFTER_US: u64 = 200_000;
 /// After waiting this long for a round, a read skips this home, which may be at fault, if the other homes suffice.
 const SKIP_OWN_AFTER_US: u64 = 1_000_000;
-/// The shortest interval at which a strict read polls an unfinished round. The interval grows with the wait.
-const POLL_US_MIN: u64 = 500;
 /// How long another member's read may wait here for a round, in milliseconds. That member retries a dropped read.
 const QUESTION_MS: u64 = 3_000;
 
@@ -68,6 +67,7 @@ impl CoordinatorStep<'_> {
     /// Serves a member's request. A read first waits for any unfinished rounds that could change its result.
     pub(crate) fn serve_after_rounds(&mut self, from: NodeId, envelope: Envelope) {
         let mut rounds = match &envelope.message {
+            Message::Write(_) => return self.serve_write_after_round(from, envelope),
             // A salvage read waits for no round, because without a majority the round would never end.
             _ if envelope.header.request == SALVAGE_READ => Vec::new(),
             Message::Read {
@@ -173,11 +173,7 @@ impl Operation<CoordinatorLayer> for StrictReadOp {
             if waited_us >= FINISH_AFTER_US {
                 self.rounds.iter().for_each(|round| step.finish_round(&round.place));
             }
-            return Progress::Until(
-                step.now()
-                    .after_us((waited_us / 4).max(POLL_US_MIN))
-                    .min(self.deadline_us),
-            );
+            return Progress::Until(step.now().after_us(poll_after_us(waited_us)).min(self.deadline_us));
         }
         if let (Some(WaitingRead::Member(from, envelope)), None) = (&self.read, &fault)
             && let Some(suspended) = step.await_rows(load_for_request(step.replica(), *from, &envelope.message))

@@ -7,6 +7,7 @@
 //! **Weak**: acceptor states are never collected (rule C7). Damage that hides even the keys of proposals
 //! at a start keeps strict reads from waiting for them.
 
+mod promises;
 mod receipts;
 mod rejoin;
 mod vote;
@@ -16,6 +17,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::layout::LayoutStamp;
+use crate::replica::acceptor::promises::OpenPromises;
 use crate::replica::acceptor::receipts::ReceiptExpiry;
 use crate::replica::acceptor::rejoin::RejoinOp;
 use crate::replica::buckets::Buckets;
@@ -56,6 +58,7 @@ const SCRUBBED_AT_ONCE: usize = 2_000;
 #[derive(Default)]
 pub(crate) struct AcceptorIndex {
     unfinished: BTreeMap<Place, Unfinished>,
+    promises: OpenPromises,
     /// When to check for overdue rounds, in monotonic microseconds.
     check_us: u64,
     /// When the scrub of acceptor states resumes, and at which key.

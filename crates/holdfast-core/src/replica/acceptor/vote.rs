@@ -21,7 +21,7 @@ use crate::types::record::Record;
 use crate::types::storage::{Batch, Space, WriteSeq};
 use crate::types::version::VersionQuestion;
 use crate::wire::load::{KeyChange, KeyRows, Load};
-use crate::wire::message::{Message, OpId, ReadResult, RecordCopy, Refusal};
+use crate::wire::message::{Message, MessageHeader, OpId, ReadResult, RecordCopy, Refusal};
 use crate::wire::request::WantedBodies;
 use crate::wire::round_message::{PrepareReply, Proposal, RoundId, RoundReply, RoundRequest};
 
@@ -99,8 +99,9 @@ impl Acceptor<'_> {
         from: NodeId,
         op: OpId,
         ask: &RoundRequest,
-        settings_version: u64,
+        header: &MessageHeader,
     ) {
+        let settings_version = header.settings_version;
         let written_before = self.io().storage.last_write();
         let voted = match ask {
             _ if self.disk_mut().refuses_more() => Err(Refusal::Overloaded),
@@ -116,7 +117,7 @@ impl Acceptor<'_> {
             } => self
                 .buckets()
                 .refuse_if_versioning_changed(round.place.bucket, settings_version)
-                .and_then(|()| self.promise(round, *known, requests, versions.as_ref())),
+                .and_then(|()| self.promise(round, header.content_ms, *known, requests, versions.as_ref())),
             RoundRequest::Accept(round, proposal) => self
                 .buckets()
                 .refuse_if_fenced(round.place.bucket, settings_version)
@@ -175,6 +176,7 @@ impl Acceptor<'_> {
     fn promise(
         &mut self,
         round: &RoundId,
+        proposer_ms: u64,
         known: Option<Digest>,
         requests: &[RequestId],
         versions: Option<&VersionQuestion>,
@@ -193,6 +195,7 @@ impl Acceptor<'_> {
         {
             return Err(Refusal::Damaged);
         }
+        let null_highest = own.as_ref().map(|(copy, _)| copy.record.tick_max());
         let record = match own {
             None => ReadResult::Absent,
             Some((_, digest)) if known == Some(digest) => ReadResult::Same,
@@ -206,6 +209,8 @@ impl Acceptor<'_> {
         let versions = shown.transpose()?.flatten().map(|shown| (self.now().wall_ms, shown));
 
         (held.state.n, held.state.promised) = (round.n, round.ballot);
+        let highest = null_highest.max(versions.as_ref().map(|(_, shown)| shown.highest));
+        self.open_promise(place, &held.state, proposer_ms, highest.unwrap_or_default());
         let mut batch = Batch::default();
         self.put_state(place, &held.state, &mut batch);
         let seq = self.disk_mut().write_vote(batch);
@@ -294,6 +299,7 @@ impl Acceptor<'_> {
         };
         if let Some(state) = newer {
             self.note_committed(place, state);
+            self.close_promise(place, state.committed);
         }
 
         state?;

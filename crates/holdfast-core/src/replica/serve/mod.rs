@@ -42,7 +42,7 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
         Message::Announce { op, said } => step.disk_mut().serve_announce(from, op, &said),
         Message::Write(write) => serve_write(step, from, &write, settings_version),
         Message::Layout { op, ask } => serve_layout(step, from, op, &ask),
-        Message::Round { op, ask } => step.acceptor_mut().serve_round(from, op, &ask, settings_version),
+        Message::Round { op, ask } => step.acceptor_mut().serve_round(from, op, &ask, &envelope.header),
         Message::Read {
             op,
             place,

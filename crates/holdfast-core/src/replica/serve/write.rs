@@ -80,7 +80,7 @@ pub(super) fn serve_write(step: &mut ReplicaStep<'_>, from: NodeId, write: &Repl
 }
 
 /// Merges a member's write into this node's copy.
-fn merge_write(
+pub(crate) fn merge_write(
     step: &mut ReplicaStep<'_>,
     from: NodeId,
     write: &ReplicaWrite,

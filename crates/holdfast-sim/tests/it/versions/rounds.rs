@@ -94,6 +94,25 @@ fn a_slow_put_stays_below_the_version_that_a_round_has_put_after_it() {
     });
 }
 
+/// The put has its tick before the round, and reaches `b` between the round's promise and its commit.
+#[test]
+fn a_version_that_a_round_has_missed_becomes_current() {
+    holds_only_without(Planted::RoundHidesMissedPut, with_versions, |cluster, [a, b, c, _]| {
+        must_put(cluster, 1, a, version("old"));
+        for (from, to) in [(c, a), (c, b), (a, c), (b, a)] {
+            cluster.hold(from, to);
+        }
+        cluster.begin(2, c, Request::Put(version("plain")));
+        cluster.pass_whole_ms(5);
+        cluster.begin(3, a, Request::Put(version_after("old", "round")));
+        cluster.release(c, b);
+        cluster.release(b, a);
+        cluster.pass_ms(100);
+        assert_eq!(cluster.answers().into_iter().map(acknowledged).count(), 2);
+        current(cluster, b) == "plain"
+    });
+}
+
 #[test]
 fn each_put_of_one_round_is_a_version_of_its_own() {
     let (mut cluster, [a, b, c, _]) = with_versions(None);

@@ -231,6 +231,80 @@ fn a_slow_put_stays_below_the_round_that_replaced_it() {
     });
 }
 
+/// `a` prepares a round that `b` promises. The promise waits, so the round stays open until the link is released.
+fn leave_promised(cluster: &mut SmallCluster, [a, b, c]: [usize; 3], id: u128, request: Request) {
+    for (from, to) in [(a, c), (b, a)] {
+        cluster.hold(from, to);
+    }
+    cluster.begin(id, a, request);
+}
+
+/// The put has its tick before the round, and reaches `b` after the promise.
+#[test]
+fn a_put_that_a_round_has_missed_rises_above_it() {
+    holds_only_without(Planted::RoundHidesMissedPut, cluster, |cluster, [a, b, c]| {
+        cluster.ask_as(1, a, put("old"));
+        cluster.hold(c, a);
+        cluster.hold(c, b);
+        cluster.begin(2, c, put("plain"));
+        cluster.pass_whole_ms(5);
+        leave_promised(cluster, [a, b, c], 3, swap("old", "round"));
+        cluster.release(c, b);
+        cluster.release(b, a);
+        cluster.pass_ms(100);
+        assert_eq!(cluster.answers().iter().filter(|answer| wins(answer)).count(), 2);
+        read(cluster, b) == ["plain"]
+    });
+}
+
+/// Of the two homes that take the put, only its coordinator `b` knows of the round, whose proposer's clock is ahead.
+#[test]
+fn a_home_that_has_promised_puts_above_the_round() {
+    holds_only_without(Planted::RoundHidesMissedPut, cluster, |cluster, [a, b, c]| {
+        cluster.ask_as(1, a, put("old"));
+        cluster.set_clock(a, 300);
+        leave_promised(cluster, [a, b, c], 2, swap("old", "round"));
+        assert!(wins(&cluster.ask_as(3, b, put("plain"))));
+        cluster.release(b, a);
+        assert!(wins(&cluster.answer()));
+        read(cluster, b) == ["round", "plain"]
+    });
+}
+
+/// A lock is released by a plain deletion, which the next holder's round sees on `a` before `b` has it.
+#[test]
+fn a_deletion_that_an_open_round_has_seen_stays_below_it() {
+    must_hold(cluster(None), |cluster, [a, b, c]| {
+        cluster.ask_as(1, a, create("first"));
+        for (from, to) in [(a, c), (c, b)] {
+            cluster.hold(from, to);
+        }
+        cluster.begin(2, c, delete());
+        cluster.pass_whole_ms(5);
+        leave_promised(cluster, [a, b, c], 3, create("second"));
+        cluster.release(c, b);
+        cluster.release(b, a);
+        cluster.pass_ms(100);
+        assert_eq!(cluster.answers().iter().filter(|answer| wins(answer)).count(), 2);
+        read(cluster, b) == ["second"]
+    });
+}
+
+#[test]
+fn a_put_waits_only_briefly_for_an_abandoned_round() {
+    let (mut cluster, [a, b, c]) = cluster(None);
+    cluster.hold(c, a);
+    cluster.hold(c, b);
+    cluster.begin(1, c, put("plain"));
+    cluster.pass_whole_ms(5);
+    leave_promised(&mut cluster, [a, b, c], 2, create("never"));
+    cluster.release(c, b);
+    cluster.pass_whole_ms(400);
+    assert!(cluster.answers().is_empty());
+    cluster.pass_ms(200);
+    assert!(wins(&cluster.answer()));
+}
+
 /// `b` accepts, its answer is slow, and its register rots. If it copied the register now, it would
 /// help `c` to choose another value while `a` still counts the forgotten vote.
 #[test]
