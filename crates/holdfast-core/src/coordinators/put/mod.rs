@@ -224,17 +224,18 @@ impl PutOp {
         }
         own.cover_attempts(self.sibling.request, self.request.granted_up_to);
         let highest = self.own_highest(step).map_err(|_| NotBegun::Damaged)?;
-        // A round that this home has promised does not see this write here, and must not hide it (rule C9).
-        let promise = step.acceptor().promise_for(&self.place);
-        let promise = promise.filter(|_| !step.is_planted(Planted::RoundHidesMissedPut));
         let seen = copy
             .record
             .tick_max()
             .max(own.tick_max())
             .max(self.above)
             .max(highest.tick)
-            .max(promise.map_or(Tick(0), |promise| promise.tick_above))
             .max(self.request.settings.client_tick_floor());
+        // A round that this home has promised does not see this write here, and must not hide it (rule C9).
+        let seen = match step.acceptor().promise_for(&self.place) {
+            Some(promise) if !step.is_planted(Planted::RoundHidesMissedPut) => promise.tick_above(seen),
+            _ => seen,
+        };
         let (local, tick) = step
             .disk_mut()
             .issue_tick(&copy.local, seen)

@@ -13,7 +13,8 @@ use crate::replica::serve::loads::load_for_request;
 use crate::replica::serve::serve;
 use crate::replica::serve::write::merge_write;
 use crate::replica::step::Step;
-use crate::types::ids::NodeId;
+use crate::types::ids::{NodeId, Tick};
+use crate::types::import::IMPORT_BOUNDARY;
 use crate::types::paxos::Ballot;
 use crate::types::planted::Planted;
 use crate::wire::message::{Envelope, Message, OpId, WritePurpose};
@@ -37,9 +38,10 @@ impl CoordinatorStep<'_> {
         if let Message::Write(write) = &envelope.message
             && write.purpose == WritePurpose::Commit
             && let Some(promise) = self.acceptor().promise_for(&write.place)
-            && write.own_context.tick_max() < promise.tick_above
+            // Imported versions and removals lie below the import boundary, and never rise.
+            && (IMPORT_BOUNDARY..promise.tick_above(Tick(0))).contains(&write.own_context.tick_max())
             && !self.is_planted(Planted::RoundHidesMissedPut)
-            // Store the write now, so that later rounds see it and need not be awaited.
+            // Store the write now, so that no later round misses it, too.
             && merge_write(self.replica_mut(), from, write, envelope.header.settings_version).is_ok()
         {
             let op = MissedWriteOp {

@@ -29,12 +29,19 @@ pub(super) struct OpenPromises {
 #[derive(Clone, Copy)]
 pub(crate) struct OpenPromise {
     pub(crate) ballot: Ballot,
-    /// A tick above the one that the round will take, as far as this home can tell.
-    pub(crate) tick_above: Tick,
+    /// The proposer's time or the key's highest tick here, whichever is higher. The round's ticks follow it.
+    base: Tick,
     /// The ballot of the key's last commit on this home.
     committed: Ballot,
     /// When the round counts as abandoned, in monotonic microseconds.
     until_us: u64,
+}
+
+impl OpenPromise {
+    /// A tick above those that the round will take, even if it has seen a tick as high as `seen` on another home.
+    pub(crate) fn tick_above(self, seen: Tick) -> Tick {
+        Tick(self.base.max(seen).0.saturating_add(ROUND_TICKS_MAX))
+    }
 }
 
 impl Acceptor<'_> {
@@ -47,12 +54,11 @@ impl Acceptor<'_> {
             promises.prune_us = now.after_ms(FINISH_AFTER_MS);
         }
         let proposer_ms = proposer_ms.min(now.wall_ms.saturating_add(PROPOSER_AHEAD_MAX_MS));
-        let first = Tick::from_millis(proposer_ms).max(highest);
         // A round may continue the proposal of the one that it has outbid, with that round's tick.
-        let outbid = promises.by_key.get(place).map_or(Tick(0), |earlier| earlier.tick_above);
+        let outbid = promises.by_key.get(place).map_or(Tick(0), |earlier| earlier.base);
         let promise = OpenPromise {
             ballot: state.promised,
-            tick_above: Tick(first.0.saturating_add(ROUND_TICKS_MAX)).max(outbid),
+            base: Tick::from_millis(proposer_ms).max(highest).max(outbid),
             committed: state.committed,
             until_us: now.after_ms(FINISH_AFTER_MS),
         };

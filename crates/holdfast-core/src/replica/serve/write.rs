@@ -20,10 +20,6 @@ use crate::wire::message::{Message, MultipartRow, RecordCopy, Refusal, ReplicaWr
 
 pub(super) fn serve_write(step: &mut ReplicaStep<'_>, from: NodeId, write: &ReplicaWrite, settings_version: u64) {
     let op = write.op;
-    if step.disk_mut().refuses_more() {
-        let result = Err(Refusal::Overloaded);
-        return step.reply(from, Message::WriteReply { op, result });
-    }
     let written_before = step.io().storage.last_write();
     let merged = merge_write(step, from, write, settings_version);
     let written = step.io().storage.last_write();
@@ -95,6 +91,9 @@ pub(crate) fn merge_write(
         stands_for,
         ..
     } = write;
+    if step.disk_mut().refuses_more() {
+        return Err(Refusal::Overloaded);
+    }
     if step.disk().trust().is_condemned() {
         return Err(Refusal::Abstains);
     }
