@@ -201,7 +201,8 @@ class Operator:
 
 def key_of(advice):
     """The text of the advice with its numbers masked, so that changing counts and durations do not make it count as new advice."""
-    return re.sub(r"(?<= )[\d.,]+(?= )|^\d+", "N", f"{advice.problem} {advice.action}")
+    problem = advice.problem.replace("was lost just now", "has been down for 0 s")
+    return re.sub(r"(?<= )[\d.,]+(?= )|^\d+", "N", f"{problem} {advice.action}")
 
 
 def follow(machine, launch, readable, by_hand=None, words=None, patience_s=PROGRESS_S_MAX):
