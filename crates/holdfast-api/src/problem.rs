@@ -185,6 +185,11 @@ impl Problem {
                 "the server is read-only, because half of its disks are down",
                 "mount them again; if they are broken, mount empty disks there and run `holdfast recover`",
             ),
+            WriteFault::TimedOut { needed, synced } if synced >= needed => unavailable(
+                "timed_out",
+                "enough replicas answered, but another write of this key overtook this one, or its node was too slow",
+                TRY_AGAIN,
+            ),
             WriteFault::TimedOut { needed, synced } => unavailable(
                 "timed_out",
                 &format!("too few replicas confirmed the write in time: {synced} of {needed} needed"),

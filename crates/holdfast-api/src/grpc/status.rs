@@ -118,10 +118,25 @@ pub(super) fn as_http(headers: &HeaderMap) -> StatusCode {
 #[cfg(test)]
 mod tests {
     use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
+    use holdfast_objects::error::OperationError;
+    use holdfast_s3::error::S3Error;
     use tonic::{Code, Status};
 
     use super::unverified;
     use crate::problem::Problem;
+
+    #[test]
+    fn a_write_that_enough_replicas_have_does_not_blame_them() {
+        let error = WriteError {
+            state: StateChange::Unknown,
+            fault: WriteFault::TimedOut { needed: 2, synced: 2 },
+        };
+        let status = Status::from(Problem::write_failed(&error));
+        assert_eq!(status.code(), Code::DeadlineExceeded);
+        for message in [status.message(), &S3Error::from(OperationError::Write(error)).message] {
+            assert!(message.contains("another write of this key overtook"), "{message}");
+        }
+    }
 
     #[test]
     fn a_status_has_all_details_of_a_problem() {

@@ -88,6 +88,11 @@ fn write_failed(error: &WriteError) -> S3Error {
             ServiceUnavailable,
             "The server is read-only, because half of its disks are down. `holdfast cluster status` says what to do",
         ),
+        // A slow put that another write has replaced cannot know its outcome (rule D7).
+        WriteFault::TimedOut { needed, synced } if synced >= needed => (
+            ServiceUnavailable,
+            "Enough replicas answered, but another write of this key overtook this one, or its node was too slow",
+        ),
         WriteFault::TimedOut { needed, synced } => (
             ServiceUnavailable,
             &format!("Too few replicas confirmed the write in time: {synced} of {needed} needed"),
