@@ -21,6 +21,8 @@ MARK_LENGTH = 12
 SIZES = {"small": 200, "medium": 20 << 10, "chunk": 40 << 10, "large": 300 << 10}
 # Bodies of up to 32 KiB pass through the journal.
 FILLER = random.Random(0).randbytes(31 << 10)
+# Each writer has its own key, because a slow put that another one overtakes may fail (rule D7).
+FILLER_NAMES = [f"filler-{writer}" for writer in range(4)]
 SECOND_WINNER = b"the second winner"
 SECRET = "a-secret-of-forty-characters-0123456789a"
 # Requests that wait for an absent member wait side by side.
@@ -155,11 +157,15 @@ class Ledger:
         self.write(VERSIONED, "PUT", f"/{VERSIONED}?versioning", enabled)
 
     def write_filler(self, count):
-        """Fills the journal by overwriting one key, and deletes the key."""
-        key = marked("filler")
-        with ThreadPoolExecutor(4) as pool:
-            list(pool.map(lambda _: self.write(key, "PUT", f"/{PLAIN}/{key}", FILLER), range(count)))
-        self.delete("filler")
+        """Fills the journal by overwriting a few keys, and deletes them."""
+
+        def overwrite(key):
+            for _ in range(count // len(FILLER_NAMES)):
+                self.write(key, "PUT", f"/{PLAIN}/{key}", FILLER)
+
+        with ThreadPoolExecutor(len(FILLER_NAMES)) as pool:
+            list(pool.map(overwrite, map(marked, FILLER_NAMES)))
+        self.delete(*FILLER_NAMES)
 
     def subjects(self):
         return {*self.objects, *self.versions, *self.buckets, *self.access_keys}
@@ -190,7 +196,7 @@ class Ledger:
 
     def former_bodies(self, key):
         bodies = [body_of(key, generation) for generation in self.history.get(key, ()) if generation]
-        return bodies + [SECOND_WINNER] * (key in self.won) + [FILLER] * (key == marked("filler"))
+        return bodies + [SECOND_WINNER] * (key in self.won) + [FILLER] * (key in map(marked, FILLER_NAMES))
 
     def check_get(self, key, target, allowed, asking, verdict):
         answer, bodies = asking("GET", target), [body_of(key, generation) for generation in allowed]
