@@ -133,7 +133,8 @@ mod tests {
         };
         let status = Status::from(Problem::write_failed(&error));
         assert_eq!(status.code(), Code::DeadlineExceeded);
-        for message in [status.message(), &S3Error::from(OperationError::Write(error)).message] {
+        let of_s3 = S3Error::from(OperationError::Write(error));
+        for message in [status.message(), of_s3.message.as_str()] {
             assert!(message.contains("another write of this key overtook"), "{message}");
         }
     }
