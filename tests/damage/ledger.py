@@ -21,7 +21,7 @@ MARK_LENGTH = 12
 SIZES = {"small": 200, "medium": 20 << 10, "chunk": 40 << 10, "large": 300 << 10}
 # Bodies of up to 32 KiB pass through the journal.
 FILLER = random.Random(0).randbytes(31 << 10)
-# Each writer has its own key, because a slow put that another one overtakes may fail (rule D7).
+# Each thread writes its own key, because concurrent puts of one key may get 503 if they take over a second (rule D7).
 FILLER_NAMES = [f"filler-{writer}" for writer in range(4)]
 SECOND_WINNER = b"the second winner"
 SECRET = "a-secret-of-forty-characters-0123456789a"

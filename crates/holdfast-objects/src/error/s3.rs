@@ -88,7 +88,8 @@ fn write_failed(error: &WriteError) -> S3Error {
             ServiceUnavailable,
             "The server is read-only, because half of its disks are down. `holdfast cluster status` says what to do",
         ),
-        // A slow put that another write has replaced cannot know its outcome (rule D7).
+        // The coordinator also reports a timeout although W replicas have answered, mostly because a concurrent write
+        // has overwritten the put before its second fan-out (rule D7). The replicas are then not the cause.
         WriteFault::TimedOut { needed, synced } if synced >= needed => (
             ServiceUnavailable,
             "Enough replicas answered, but another write of this key overtook this one, or its node was too slow",
