@@ -47,6 +47,16 @@ def test_a_command_that_matches_nothing_says_why(site):
     assert [site.holdfast("rm", "hf://files/a.txt").stdout for _ in range(2)] == ["removed hf://files/a.txt\n", ""]
 
 
+def test_cp_says_when_a_content_type_has_no_effect(site):
+    s3 = site.s3()
+    s3.create_bucket(Bucket="files")
+    (site.work / "a.txt").write_text("kelp")
+    assert "note:" not in site.holdfast("cp", "--content-type", "text/x-one", "a.txt", "hf://files/a").stderr
+    done = site.holdfast("cp", "--content-type", "text/x-two", "hf://files/a", "hf://files/b")
+    assert "keeps its source's type" in done.stderr
+    assert s3.head_object(Bucket="files", Key="b")["ContentType"] == "text/x-one"
+
+
 def test_cp_takes_several_sources_and_a_file_with_r(site):
     s3 = site.s3()
     s3.create_bucket(Bucket="files")

@@ -17,7 +17,7 @@ use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::arguments::PathOrUri;
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::input::moment::{self, Moment};
-use holdfast_terminal::print::Printer;
+use holdfast_terminal::print::{Printer, note};
 use holdfast_terminal::progress::{ProgressBars, TransferBar};
 use serde_json::json;
 
@@ -57,7 +57,7 @@ pub struct CpArgs {
     /// Requests at a time. Each needs 4 to 8 MiB of memory, and up to 64 MiB between two stores
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub parallel: u32,
-    /// Content-Type to store. Without it, guessed from the name
+    /// Content-Type to store. Without it, guessed from the name. A copy within the cluster keeps its source's type
     #[arg(long, value_name = "TYPE")]
     pub content_type: Option<String>,
     /// Print neither progress nor copied files
@@ -136,6 +136,11 @@ async fn copy(cp: &CpArgs, json: bool) -> Result<(), Failure> {
 fn stores_of(cp: &CpArgs, ends: &Ends) -> Result<Stores, Failure> {
     let mut stores = ends.stores(&cp.s3, &cp.direct, cp.parallel, &cp.encryption)?;
     stores.transfer.content_type = cp.content_type.as_deref().map(Arc::from);
+    if cp.content_type.is_some() && ends.is_within_cluster() {
+        note(format_args!(
+            "note: a copy within the cluster keeps its source's type; for --content-type, download the object and upload it again"
+        ));
+    }
     let conditions = cp.conditions.headers();
     if !conditions.is_empty() {
         if !matches!(ends.to, PathOrUri::Uri(_)) || ends.to_remote.is_some() {

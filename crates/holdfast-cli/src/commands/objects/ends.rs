@@ -69,6 +69,13 @@ impl Ends {
         self.from == PathOrUri::Stdio || self.to == PathOrUri::Stdio
     }
 
+    pub const fn is_within_cluster(&self) -> bool {
+        matches!(
+            (&self.from, &self.to, &self.from_remote, &self.to_remote),
+            (PathOrUri::Uri(_), PathOrUri::Uri(_), None, None)
+        )
+    }
+
     pub fn stores(
         &self,
         s3: &S3Args,
@@ -91,10 +98,9 @@ impl Ends {
             (PathOrUri::Uri(_), None) if self.to_remote.is_some() => Some(Arc::new(s3.client()?)),
             _ => None,
         };
-        let is_within_cluster = matches!(self.from, PathOrUri::Uri(_)) && !is_download && relayed_source.is_none();
         Ok(Stores {
             transfer,
-            encryption: encryption.choice(is_within_cluster)?,
+            encryption: encryption.choice(self.is_within_cluster())?,
             refuses_conditions: Arc::default(),
             unavailable_keys: Arc::default(),
             relayed_source,
