@@ -204,7 +204,15 @@ impl ReadRepairOp {
     /// D2), except those whose copies are damaged too, because no wait would help. An event reports the copies that
     /// were lost in that case.
     fn replace_damaged(&mut self, step: &mut AntiEntropyStep<'_>, copy: &RecordCopy) -> bool {
-        let others = other_homes(step, &self.place, self.n).len();
+        // A member that refills its disk can take writes before it knows their bucket, so its N may have been a guess.
+        let n = match step.buckets().known_n(self.place.bucket) {
+            Some(_) => step.buckets().n_of(self.place.bucket).max(self.n),
+            None if step.disk().trust().is_filling() && !step.buckets().registry().is_past(self.place.bucket) => {
+                return false;
+            }
+            None => self.n,
+        };
+        let others = other_homes(step, &self.place, n).len();
         let is_known = self.answered > 0 && self.answered + self.damaged.len() >= others;
         if !is_known || step.replica_mut().write_over_damage(&self.place, copy).is_err() {
             return false;
