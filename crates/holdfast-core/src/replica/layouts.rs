@@ -213,7 +213,8 @@ impl Layouts<'_> {
 
     pub(crate) fn set_handover(&mut self, stage: HandoverStage) {
         self.state.handover = stage;
-        if stage == HandoverStage::Done {
+        // A restart forgets which copies were skipped, so it must find the handover unfinished.
+        if stage == HandoverStage::Done && !self.disk.fingerprints.chunks.pieces().has_skipped_copies() {
             self.state.have_homes_changed = false;
             self.write_meta(HANDED_OVER_KEY, &self.layout().stamp());
         }

@@ -2,13 +2,14 @@
 
 use holdfast_core::layout::LayoutEdit::{Add, Drain, Remove, Replace, Tune};
 use holdfast_core::layout::{LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, MemberRole};
-use holdfast_core::node::Input;
+use holdfast_core::node::{HandoverStage, Input};
 use holdfast_core::registry::{RegistryEntry, system_settings};
 use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{ChunkId, PartId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Space, Storage};
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies, WriteChunk};
 use holdfast_store::memory::StoreEvent;
@@ -404,6 +405,39 @@ fn a_chunk_that_reaches_a_former_home_late_is_handed_over_too() {
     cluster.deliver(2, late);
     cluster.pass_ms(MINUTE_MS);
     assert_eq!(chunk_count(&cluster), 3 * 30);
+}
+
+/// 0 and 1 hold a chunk, and 3 replaces 0, which sends nothing. The handover of 1 skipped its damaged copy and ended.
+/// After the repair 1 no longer counted as a loss, so removing 0 left one copy under a budget of one.
+#[test]
+fn a_copy_that_was_skipped_as_damaged_is_handed_over_after_its_repair() {
+    for (is_repair_late, restarts) in [(false, false), (true, false), (true, true)] {
+        let mut cluster = cluster(3, 1, None);
+        cluster.loses_comparisons = true;
+        let loses_sends: fn(usize, usize, &Message) -> bool =
+            |from, to, message| from == 0 && to != 1 && matches!(message, Message::WriteChunk { .. });
+        cluster.loses = loses_sends;
+        write_chunks(&mut cluster, 1);
+        let piece = cluster.nodes[1].1.pieces().next().expect("a copy").id();
+        assert!(cluster.nodes[1].1.corrupt_piece(piece));
+        if is_repair_late {
+            cluster.loses = |from, _, message| {
+                from == 0 && matches!(message, Message::WriteChunk { .. } | Message::PieceReply { .. })
+            };
+        }
+        cluster.change(0, edits(&[replace(0, 3)])).expect("chosen");
+        cluster.pass_ms(MINUTE_MS);
+        if is_repair_late {
+            assert_eq!(cluster.nodes[1].0.move_progress().0, HandoverStage::Done);
+        }
+        if restarts {
+            cluster.restart(1);
+        }
+        cluster.loses = loses_sends;
+        cluster.pass_ms(10 * MINUTE_MS);
+        let holds = |at: usize| cluster.nodes[at].1.has_chunk(piece.partition, piece.chunk);
+        assert_eq!([1, 2, 3].map(holds), [true; 3], "{is_repair_late} {restarts}");
+    }
 }
 
 /// Only copies that other members had sent restarted the handover, so a coordinator kept its own.
