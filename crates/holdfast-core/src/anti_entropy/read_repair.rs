@@ -42,8 +42,8 @@ pub(crate) struct ReadRepairOp {
     copies: Vec<(NodeId, Record)>,
     bodies: Vec<(Dot, Bytes)>,
     is_own_damaged: bool,
-    /// The number of other homes that have answered the read, including those that hold nothing.
-    answered: usize,
+    /// The other homes that have answered the read, including those that hold nothing.
+    answered: Vec<NodeId>,
     /// The other homes that have answered that their copy of the key is damaged.
     damaged: Vec<NodeId>,
     /// Homes that were sent the merged record and have not confirmed it.
@@ -82,7 +82,7 @@ impl ReadRepairOp {
             copies: Vec::new(),
             bodies: Vec::new(),
             is_own_damaged: false,
-            answered: 0,
+            answered: Vec::new(),
             damaged: Vec::new(),
             sent: Vec::new(),
             has_written: false,
@@ -200,20 +200,22 @@ impl ReadRepairOp {
         }
     }
 
+    /// A member that refills its disk can take writes before it knows their bucket.
+    fn is_n_guessed(&self, step: &AntiEntropyStep<'_>) -> bool {
+        step.buckets().known_n(self.place.bucket).is_none() && step.disk().trust().is_filling()
+    }
+
     /// Replaces this node's damaged copy, and returns whether it did. All other homes must have been read before (rule
     /// D2), except those whose copies are damaged too, because no wait would help. An event reports the copies that
     /// were lost in that case.
     fn replace_damaged(&mut self, step: &mut AntiEntropyStep<'_>, copy: &RecordCopy) -> bool {
-        // A member that refills its disk can take writes before it knows their bucket, so its N may have been a guess.
-        let n = match step.buckets().known_n(self.place.bucket) {
-            Some(_) => step.buckets().n_of(self.place.bucket).max(self.n),
-            None if step.disk().trust().is_filling() && !step.buckets().registry().is_past(self.place.bucket) => {
-                return false;
-            }
-            None => self.n,
-        };
-        let others = other_homes(step, &self.place, n).len();
-        let is_known = self.answered > 0 && self.answered + self.damaged.len() >= others;
+        // The bucket's N may have become known since the repair began.
+        let bucket = self.place.bucket;
+        let mut homes = [self.n, step.buckets().n_of(bucket)]
+            .into_iter()
+            .flat_map(|n| other_homes(step, &self.place, n));
+        let is_read = |home: NodeId| self.answered.contains(&home) || self.damaged.contains(&home);
+        let is_known = !self.is_n_guessed(step) && !self.answered.is_empty() && homes.all(is_read);
         if !is_known || step.replica_mut().write_over_damage(&self.place, copy).is_err() {
             return false;
         }
@@ -237,7 +239,7 @@ impl ReadRepairOp {
         step.anti_entropy.records_repaired += u64::from(ended == KeyRepairOutcome::Repaired);
         let others = other_homes(step, &self.place, self.n).len();
         let has_failed = ended.is_failure();
-        if !has_failed && self.answered >= others {
+        if !has_failed && self.answered.len() >= others {
             step.hints_mut().end_repair(&self.place);
         }
         step.anti_entropy.repair.key_repair_ended(&self.place, ended);
@@ -327,7 +329,8 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
         }
         if self.is_own_damaged {
             step.anti_entropy.damage.note_key(&self.place);
-        } else {
+        } else if !self.copies.is_empty() || !self.is_n_guessed(step) {
+            // With a guessed N, this node may have taken itself for no home, and not have read its own copy.
             step.anti_entropy.damage.forget_key(&self.place);
         }
         self.judge(step)
@@ -344,11 +347,11 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
                         self.is_partial = true;
                     }
                     Ok(ReadResult::Copy(RecordCopy { record, bodies })) => {
-                        self.answered += 1;
+                        self.answered.push(from);
                         self.add(from, record, bodies);
                     }
                     Ok(ReadResult::Absent | ReadResult::Same) => {
-                        self.answered += 1;
+                        self.answered.push(from);
                         self.add(from, Record::new(), Vec::new());
                     }
                     // A home with a damaged copy repairs that copy itself, and contributes nothing to the merge.

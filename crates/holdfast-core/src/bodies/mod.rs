@@ -6,7 +6,7 @@
 //! | job | copies | coded chunks |
 //! |---|---|---|
 //! | serve clients | `write.rs`, `read.rs` | `stripe_write.rs`, `stripe_read.rs`, `gather` |
-//! | give a home the piece that it lacks | `push.rs`, `hints.rs` | `piece_handover` |
+//! | give a home the piece that it lacks | `push.rs`, `hints.rs`, `repaired_copy.rs` | `piece_handover` |
 //! | answer members | `write.rs` | `serve.rs` |
 //!
 //! For both, `make.rs` repairs a damaged piece, `strays.rs` moves pieces that have reached the wrong disk,
@@ -27,6 +27,7 @@ pub mod placement;
 pub(crate) mod push;
 pub(crate) mod read;
 pub(crate) mod remove;
+pub(crate) mod repaired_copy;
 pub(crate) mod serve;
 pub(crate) mod strays;
 pub(crate) mod stripe_read;

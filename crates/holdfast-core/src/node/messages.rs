@@ -8,6 +8,7 @@ use super::NodeDispatch;
 use crate::anti_entropy::chunk_repair::ChunkRepairOp;
 use crate::anti_entropy::compare::answer::{load_for_answer, serve_compare};
 use crate::bodies::remove::{load_for_removal, serve_removal};
+use crate::bodies::repaired_copy::OfferRepairedCopyOp;
 use crate::bodies::serve::{load_for_piece, serve_piece};
 use crate::bodies::write::serve_chunk_write;
 use crate::coordinators::go_ahead::GoAheadOp;
@@ -18,7 +19,7 @@ use crate::replica::parts::Parts;
 use crate::replica::serve::loads::load_for_request;
 use crate::replica::step::{LoadWaiter, Step};
 use crate::types::disk_class::DiskClass;
-use crate::types::erasure::PieceRange;
+use crate::types::erasure::{PieceId, PieceRange};
 use crate::types::fingerprint::KeyRange;
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Tick};
@@ -264,6 +265,7 @@ impl NodeDispatch<'_> {
                 .anti_entropy_mut()
                 .gc_mut()
                 .sweep_later(partition, id, deadline_ms);
+            OfferRepairedCopyOp::spawn_if_damaged(self.step.replica_mut(), PieceId::of_copy(partition, id));
         }
         self.step.chunks_mut().finish_change(token, result.is_ok());
         match self.step.chunks_mut().take_waiter(token) {

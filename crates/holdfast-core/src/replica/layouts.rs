@@ -202,7 +202,7 @@ impl Layouts<'_> {
         let stage = if !self.layout().keeps_homes_of(before) {
             self.state.have_homes_changed = true;
             HandoverStage::Hints
-        } else if self.layout().keeps_codes_of(before) {
+        } else if self.layout().keeps_codes_of(before) && !self.layout().has_lost_holder_since(before) {
             self.state.handover
         } else {
             self.state.handover.min(HandoverStage::Chunks)
@@ -213,8 +213,7 @@ impl Layouts<'_> {
 
     pub(crate) fn set_handover(&mut self, stage: HandoverStage) {
         self.state.handover = stage;
-        // A restart forgets which copies were skipped, so it must find the handover unfinished.
-        if stage == HandoverStage::Done && !self.disk.fingerprints.chunks.pieces().has_skipped_copies() {
+        if stage == HandoverStage::Done {
             self.state.have_homes_changed = false;
             self.write_meta(HANDED_OVER_KEY, &self.layout().stamp());
         }

@@ -410,7 +410,7 @@ fn a_chunk_that_reaches_a_former_home_late_is_handed_over_too() {
 /// 0 and 1 hold a chunk, and 3 replaces 0, which sends nothing. The handover of 1 skipped its damaged copy and ended.
 /// After the repair 1 no longer counted as a loss, so removing 0 left one copy under a budget of one.
 #[test]
-fn a_copy_that_was_skipped_as_damaged_is_handed_over_after_its_repair() {
+fn a_copy_that_was_skipped_as_damaged_is_offered_after_its_repair() {
     for (is_repair_late, restarts) in [(false, false), (true, false), (true, true)] {
         let mut cluster = cluster(3, 1, None);
         cluster.loses_comparisons = true;
@@ -438,6 +438,39 @@ fn a_copy_that_was_skipped_as_damaged_is_handed_over_after_its_repair() {
         let holds = |at: usize| cluster.nodes[at].1.has_chunk(piece.partition, piece.chunk);
         assert_eq!([1, 2, 3].map(holds), [true; 3], "{is_repair_late} {restarts}");
     }
+}
+
+/// The same, but the offer after the repair is lost, and 0 is removed. No handover restarted, because no home changed.
+#[test]
+fn all_members_offer_their_chunks_again_if_a_leaving_member_is_removed() {
+    let mut cluster = cluster(3, 1, None);
+    cluster.loses_comparisons = true;
+    cluster.loses = |from, to, message| match message {
+        Message::WriteChunk { .. } => from == 0 && to != 1,
+        Message::PieceReply { .. } => from == 0,
+        _ => false,
+    };
+    write_chunks(&mut cluster, 1);
+    let piece = cluster.nodes[1].1.pieces().next().expect("a copy").id();
+    assert!(cluster.nodes[1].1.corrupt_piece(piece));
+    cluster.change(0, edits(&[replace(0, 3)])).expect("chosen");
+    cluster.pass_ms(MINUTE_MS);
+    cluster.loses = |from, to, message| match message {
+        Message::WriteChunk { .. } => from == 0,
+        Message::Piece { .. } => from == 1 && to > 1,
+        _ => false,
+    };
+    cluster.pass_ms(10 * MINUTE_MS);
+    let holders =
+        |cluster: &SmallCluster| [1, 2, 3].map(|at| cluster.nodes[at].1.has_chunk(piece.partition, piece.chunk));
+    assert_eq!(holders(&cluster), [true, false, false]);
+    cluster.isolate(0);
+    cluster.pass_ms(MINUTE_MS);
+    cluster
+        .change(1, edits(&[Remove(node_at(0))]))
+        .expect("within the budget");
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(holders(&cluster), [true; 3]);
 }
 
 /// Only copies that other members had sent restarted the handover, so a coordinator kept its own.

@@ -249,6 +249,9 @@ impl CompareOp {
         let partitions = step.layout().partition_count() as u16;
         if self.what() != Some(ComparisonSubject::Chunks) || self.partition >= partitions || !self.are_chunks_due(step)
         {
+            // A stray row restarts the handover, which can end a comparison of chunks before its last partition.
+            self.is_partial |=
+                self.what() == Some(ComparisonSubject::Chunks) && (1..partitions).contains(&self.partition);
             if !self.is_partial {
                 step.anti_entropy.catch_up.records_compared(self.peer);
                 step.note_equal_records();

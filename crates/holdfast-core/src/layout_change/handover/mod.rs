@@ -157,14 +157,7 @@ pub(super) struct HandoverOp {
 
 impl HandoverOp {
     pub(super) fn spawn_if_needed(step: &mut LayoutStep<'_>) {
-        if step.work.is_handing_over {
-            return;
-        }
-        if step.chunks_mut().pieces_mut().take_repair_of_skipped() {
-            let stage = step.layouts().handover().min(HandoverStage::Chunks);
-            step.layouts_mut().set_handover(stage);
-        }
-        if Self::is_due(step, step.layouts().handover()) {
+        if !step.work.is_handing_over && Self::is_due(step, step.layouts().handover()) {
             step.work.is_handing_over = true;
             step.begun.push(Box::new(Self::default()));
         }
@@ -218,7 +211,6 @@ impl HandoverOp {
     fn next_space(&mut self, step: &mut LayoutStep<'_>) -> Progress {
         let (walk, now_us) = (&mut self.walk, step.now().mono_us);
         let next = WALK.get(walk.at + 1).map_or(HandoverStage::Done, |(stage, _)| *stage);
-        walk.left += u64::from(step.chunks_mut().pieces_mut().take_repair_of_skipped());
         if walk.left == 0 && (next <= HandoverStage::Rows || walk.strays_written == step.layouts().strays_written()) {
             step.layouts_mut().set_handover(next);
         }
@@ -480,15 +472,12 @@ impl Operation<LayoutLayer> for HandoverOp {
     }
 
     fn own_chunk_read(&mut self, step: &mut LayoutStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
-        // Skips a corrupt chunk: there may be no copy to repair it from, and the change must still end. This member counts
-        // as a loss until the repair, and then scans again. A former home must not skip a chunk, as it drops its copy next.
+        // Skips a corrupt chunk: there may be no copy to repair it from, and the change must still end. A member with
+        // an intact copy still waits for the homes. A former home must not skip a chunk, as it drops its copy next.
         if let (Err(ReadError::Corrupt), Some(PageTask::Send(home, at))) = (&result, self.tasks.front())
             && (step.layout().is_joint() || self.offers[*at].is_for(step.me()))
         {
             self.offers[*at].note(*home, true);
-            if let Some(chunk) = &self.chunk {
-                step.chunks_mut().pieces_mut().note_skipped(chunk.header.id);
-            }
         }
         PushChunk::take_body(&mut self.chunk, result);
         let (Some(chunk), Some(PageTask::Send(home, _))) = (&self.chunk, self.tasks.front()) else {

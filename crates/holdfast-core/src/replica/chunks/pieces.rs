@@ -48,9 +48,6 @@ pub(crate) struct PieceWork {
     /// The pieces that had an I/O error but no checksum mismatch. A successful read of a whole piece clears its damage.
     doubted: BTreeSet<(ChunkId, Piece)>,
     unmade: BTreeSet<(ChunkId, Piece)>,
-    /// The damaged copies that a handover has skipped. Their homes may still lack them (rule L5).
-    skipped: BTreeSet<ChunkId>,
-    is_skipped_copy_repaired: bool,
     short: BTreeSet<ChunkId>,
 }
 
@@ -108,22 +105,6 @@ impl PieceWork {
         remember(&mut self.damaged, id)
     }
 
-    pub(crate) fn note_skipped(&mut self, chunk: ChunkId) {
-        if self.skipped.len() < REMEMBERED_MAX {
-            self.skipped.insert(chunk);
-        }
-    }
-
-    /// Whether a handover has skipped a copy, and has not offered it again since its repair.
-    pub(crate) fn has_skipped_copies(&self) -> bool {
-        !self.skipped.is_empty() || self.is_skipped_copy_repaired
-    }
-
-    /// Whether a copy that a handover has skipped was repaired or removed since the last call.
-    pub(crate) const fn take_repair_of_skipped(&mut self) -> bool {
-        core::mem::replace(&mut self.is_skipped_copy_repaired, false)
-    }
-
     pub(crate) fn is_doubted(&self, id: PieceId) -> bool {
         self.doubted.contains(&(id.chunk, id.piece))
     }
@@ -161,7 +142,6 @@ impl PieceWork {
         if piece.is_none() {
             self.forget_shortage(chunk);
         }
-        self.is_skipped_copy_repaired |= self.skipped.remove(&chunk);
         for set in [&mut self.damaged, &mut self.doubted, &mut self.unmade] {
             let of_chunk = set.range((chunk, Piece::Copy)..).take_while(|(of, _)| *of == chunk);
             let gone: Vec<_> = of_chunk
