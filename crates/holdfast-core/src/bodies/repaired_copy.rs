@@ -9,10 +9,12 @@ use alloc::vec;
 use crate::bodies::piece_handover::{PieceHandover, Scope, is_plain_copy};
 use crate::bodies::placement::Placement;
 use crate::replica::ReplicaLayer;
+use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::erasure::{Piece, PieceId};
 use crate::types::ids::NodeId;
+use crate::types::storage::Batch;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
@@ -47,15 +49,21 @@ impl OfferRepairedCopyOp {
         self.advance(step, OperationEvent::Start)
     }
 
-    /// Makes one attempt. A home that is down counts as a loss itself, and comparisons reach it when it returns.
+    /// Makes one attempt. If it fails while chunks are moving, the handover takes over, because its end restores the
+    /// budget (rule T1). Otherwise the next comparison does.
     fn advance(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Progress {
         let Some(offer) = &mut self.offer else {
             return Progress::Until(step.now().mono_us);
         };
-        match offer.handle(step, event) {
-            Some(_) => Progress::Done,
-            None => Progress::Until(offer.wake_us),
+        let Some(outcome) = offer.handle(step, event) else {
+            return Progress::Until(offer.wake_us);
+        };
+        if outcome.left > 0 && step.layout().is_moving_chunks() {
+            let mut batch = Batch::default();
+            step.layouts_mut().restart_handover(HandoverStage::Chunks, &mut batch);
+            step.disk_mut().write_changes(batch);
         }
+        Progress::Done
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct LayoutState {
     handover: HandoverStage,
     /// Homes may have changed since the last handover ended. So chunks of any partition may be misplaced.
     have_homes_changed: bool,
-    strays_written: u64,
+    restarts: u64,
     /// When the throttle for moves admits the next incoming chunk, in monotonic microseconds.
     next_turn_us: u64,
 }
@@ -81,7 +81,7 @@ impl LayoutState {
                 HandoverStage::Hints
             },
             have_homes_changed: !is_done,
-            strays_written: 0,
+            restarts: 0,
             next_turn_us: 0,
         })
     }
@@ -140,9 +140,9 @@ impl Layouts<'_> {
         self.layout().has_conversion_step() && self.state.handover != HandoverStage::Done
     }
 
-    /// How often, since the start, this node has written a row or chunk of which it is no home.
-    pub(crate) const fn strays_written(&self) -> u64 {
-        self.state.strays_written
+    /// How often this process has restarted its handover, mostly for a row of which it is no home.
+    pub(crate) const fn handover_restarts(&self) -> u64 {
+        self.state.restarts
     }
 
     /// This node's vote for the next layout.
@@ -222,10 +222,15 @@ impl Layouts<'_> {
     /// Restarts the handover of rows if this node writes a row although a layout change has made it a former home.
     pub(super) fn note_if_stray(&mut self, place: &Place, batch: &mut Batch) {
         if self.layout().stamp() != LayoutStamp::FOUNDING && !self.buckets().is_home_of(self.me(), place) {
-            self.state.handover = self.state.handover.min(HandoverStage::Rows);
-            self.state.strays_written += 1;
-            batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
+            self.restart_handover(HandoverStage::Rows, batch);
         }
+    }
+
+    /// Takes the handover back to a stage, also across a restart once `batch` is synced. A running scan does not count.
+    pub(crate) fn restart_handover(&mut self, stage: HandoverStage, batch: &mut Batch) {
+        self.state.handover = self.state.handover.min(stage);
+        self.state.restarts += 1;
+        batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
     }
 
     /// Books a chunk's turn under this node's throttle, and returns how long its sender must wait, in microseconds. All

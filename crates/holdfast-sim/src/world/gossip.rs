@@ -143,6 +143,12 @@ impl World {
                 self.check_refill(monitor, member);
             }
             ClusterEvent::RegisterDamaged { .. } => monitor.coverage.note(Situation::RegistersDamaged),
+            ClusterEvent::AutopilotRemoves { member: dead } => {
+                let based_on = self.node_of(member).map(|node| node.layout().stamp());
+                for of in self.members.iter_mut().filter(|of| of.id == dead) {
+                    of.removal_based_on = of.removal_based_on.max(based_on);
+                }
+            }
             ClusterEvent::Rejoined => monitor.coverage.note(Situation::Rejoins),
             ClusterEvent::GateHeld { .. } => monitor.coverage.note(Situation::BarriersHeld),
             ClusterEvent::Forgotten { .. } => {

@@ -34,7 +34,7 @@ pub(super) struct Handover {
     stage: HandoverStage,
     /// The chunks that the disk held at the start, each with the members to which it was offered.
     offers: BTreeMap<(Partition, ChunkId), BTreeSet<NodeId>>,
-    /// The chunks that the member has tried to read since the start, and has found damaged.
+    /// The chunks that the member has found damaged while it was handing over its chunks.
     found_damaged: BTreeSet<ChunkId>,
 }
 
@@ -64,7 +64,9 @@ impl World {
 
     /// Notes that a member's read of a chunk has found damage.
     pub(super) fn note_damaged_read(&mut self, member: usize, chunk: Option<ChunkId>) {
-        if let Some(handover) = &mut self.rules.handovers[member] {
+        if let Some(handover) = &mut self.rules.handovers[member]
+            && handover.stage == HandoverStage::Chunks
+        {
             handover.found_damaged.extend(chunk);
         }
     }

@@ -48,7 +48,7 @@ pub struct SimulatedMachine {
     pub is_dead: bool,
     /// The run that a failing disk has ended.
     pub failed_run: Option<u64>,
-    /// The newest layout from which the operator has asked to remove it.
+    /// The newest layout from which the operator or the autopilot has asked to remove it.
     pub removal_based_on: Option<LayoutStamp>,
     /// A layout has removed it while it was dead.
     pub was_removed: bool,

@@ -6,6 +6,7 @@ use holdfast_core::node::{HandoverStage, Input};
 use holdfast_core::registry::{RegistryEntry, system_settings};
 use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict};
 use holdfast_core::types::content::StoredBody;
+use holdfast_core::types::erasure::PieceId;
 use holdfast_core::types::ids::{ChunkId, PartId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Space, Storage};
@@ -407,70 +408,72 @@ fn a_chunk_that_reaches_a_former_home_late_is_handed_over_too() {
     assert_eq!(chunk_count(&cluster), 3 * 30);
 }
 
-/// 0 and 1 hold a chunk, and 3 replaces 0, which sends nothing. The handover of 1 skipped its damaged copy and ended.
-/// After the repair 1 no longer counted as a loss, so removing 0 left one copy under a budget of one.
-#[test]
-fn a_copy_that_was_skipped_as_damaged_is_offered_after_its_repair() {
-    for (is_repair_late, restarts) in [(false, false), (true, false), (true, true)] {
-        let mut cluster = cluster(3, 1, None);
-        cluster.loses_comparisons = true;
-        let loses_sends: fn(usize, usize, &Message) -> bool =
-            |from, to, message| from == 0 && to != 1 && matches!(message, Message::WriteChunk { .. });
-        cluster.loses = loses_sends;
-        write_chunks(&mut cluster, 1);
-        let piece = cluster.nodes[1].1.pieces().next().expect("a copy").id();
-        assert!(cluster.nodes[1].1.corrupt_piece(piece));
-        if is_repair_late {
-            cluster.loses = |from, _, message| {
-                from == 0 && matches!(message, Message::WriteChunk { .. } | Message::PieceReply { .. })
-            };
-        }
-        cluster.change(0, edits(&[replace(0, 3)])).expect("chosen");
-        cluster.pass_ms(MINUTE_MS);
-        if is_repair_late {
-            assert_eq!(cluster.nodes[1].0.move_progress().0, HandoverStage::Done);
-        }
-        if restarts {
-            cluster.restart(1);
-        }
-        cluster.loses = loses_sends;
-        cluster.pass_ms(10 * MINUTE_MS);
-        let holds = |at: usize| cluster.nodes[at].1.has_chunk(piece.partition, piece.chunk);
-        assert_eq!([1, 2, 3].map(holds), [true; 3], "{is_repair_late} {restarts}");
-    }
-}
-
-/// The same, but the offer after the repair is lost, and 0 is removed. No handover restarted, because no home changed.
-#[test]
-fn all_members_offer_their_chunks_again_if_a_leaving_member_is_removed() {
+/// 0 and 1 hold a chunk, and 3 replaces 0, which sends nothing. The handover of 1 has skipped its damaged copy and ended.
+fn with_a_skipped_copy() -> (SmallCluster, PieceId) {
     let mut cluster = cluster(3, 1, None);
     cluster.loses_comparisons = true;
-    cluster.loses = |from, to, message| match message {
-        Message::WriteChunk { .. } => from == 0 && to != 1,
-        Message::PieceReply { .. } => from == 0,
-        _ => false,
-    };
+    cluster.loses = |from, to, message| from == 0 && to != 1 && matches!(message, Message::WriteChunk { .. });
     write_chunks(&mut cluster, 1);
-    let piece = cluster.nodes[1].1.pieces().next().expect("a copy").id();
-    assert!(cluster.nodes[1].1.corrupt_piece(piece));
+    let copy = cluster.nodes[1].1.pieces().next().expect("a copy").id();
+    assert!(cluster.nodes[1].1.corrupt_piece(copy));
+    cluster.loses =
+        |from, _, message| from == 0 && matches!(message, Message::WriteChunk { .. } | Message::PieceReply { .. });
     cluster.change(0, edits(&[replace(0, 3)])).expect("chosen");
     cluster.pass_ms(MINUTE_MS);
-    cluster.loses = |from, to, message| match message {
+    assert_eq!(cluster.nodes[1].0.move_progress().0, HandoverStage::Done);
+    (cluster, copy)
+}
+
+/// Whether 1, 2 and 3 hold an intact copy.
+fn holders(cluster: &SmallCluster, copy: PieceId) -> [bool; 3] {
+    [1, 2, 3].map(|at| cluster.nodes[at].1.has_chunk(copy.partition, copy.chunk))
+}
+
+/// Lets 1 repair its copy from 0, but not offer it.
+const fn loses_offers(from: usize, to: usize, message: &Message) -> bool {
+    match message {
         Message::WriteChunk { .. } => from == 0,
         Message::Piece { .. } => from == 1 && to > 1,
         _ => false,
-    };
+    }
+}
+
+/// After the repair 1 no longer counted as a loss, so removing 0 left one copy under a budget of one.
+#[test]
+fn a_copy_that_was_skipped_as_damaged_is_offered_after_its_repair() {
+    let (mut cluster, copy) = with_a_skipped_copy();
+    cluster.loses = |_, _, message| matches!(message, Message::WriteChunk { .. });
     cluster.pass_ms(10 * MINUTE_MS);
-    let holders =
-        |cluster: &SmallCluster| [1, 2, 3].map(|at| cluster.nodes[at].1.has_chunk(piece.partition, piece.chunk));
-    assert_eq!(holders(&cluster), [true, false, false]);
+    assert_eq!(holders(&cluster, copy), [true; 3]);
+}
+
+#[test]
+fn the_handover_restarts_if_the_offer_of_a_repaired_copy_fails() {
+    let (mut cluster, copy) = with_a_skipped_copy();
+    cluster.loses = loses_offers;
+    cluster.pass_ms(10 * MINUTE_MS);
+    assert_eq!(holders(&cluster, copy), [true; 3]);
+}
+
+/// A power cut ends the offer of 1. The removal of 0 changes no home, and so restarted no handover.
+#[test]
+fn all_members_offer_their_chunks_again_if_a_leaving_member_is_removed() {
+    let (mut cluster, copy) = with_a_skipped_copy();
+    cluster.loses = loses_offers;
+    let is_repaired = (0..600).any(|_| {
+        cluster.pass_ms(1_000);
+        holders(&cluster, copy)[0]
+    });
+    assert!(is_repaired);
+    cluster.cut_power(1);
     cluster.isolate(0);
-    cluster.pass_ms(MINUTE_MS);
+    cluster.pass_ms(2 * MINUTE_MS);
+    assert_eq!(holders(&cluster, copy), [true, false, false]);
     cluster
         .change(1, edits(&[Remove(node_at(0))]))
         .expect("within the budget");
     cluster.pass_ms(MINUTE_MS);
-    assert_eq!(holders(&cluster), [true; 3]);
+    assert_eq!(holders(&cluster, copy), [true; 3]);
 }
 
 /// Only copies that other members had sent restarted the handover, so a coordinator kept its own.

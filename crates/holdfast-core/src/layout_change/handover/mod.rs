@@ -131,7 +131,7 @@ struct Walk {
     unsent_bytes: u64,
     has_sent: bool,
     waits_for: Option<NodeId>,
-    strays_written: u64,
+    restarts: u64,
     begun_us: u64,
 }
 
@@ -191,7 +191,7 @@ impl HandoverOp {
             at,
             from: Some(Vec::new()),
             chunks: ChunkWalk::new(step.replica(), PAGE_ROWS_MAX, self.left_before.is_none()),
-            strays_written: step.layouts().strays_written(),
+            restarts: step.layouts().handover_restarts(),
             begun_us,
             ..Walk::default()
         };
@@ -211,7 +211,7 @@ impl HandoverOp {
     fn next_space(&mut self, step: &mut LayoutStep<'_>) -> Progress {
         let (walk, now_us) = (&mut self.walk, step.now().mono_us);
         let next = WALK.get(walk.at + 1).map_or(HandoverStage::Done, |(stage, _)| *stage);
-        if walk.left == 0 && (next <= HandoverStage::Rows || walk.strays_written == step.layouts().strays_written()) {
+        if walk.left == 0 && (next <= HandoverStage::Rows || walk.restarts == step.layouts().handover_restarts()) {
             step.layouts_mut().set_handover(next);
         }
         if Self::is_due(step, next) {

@@ -294,7 +294,7 @@ fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
         (
             *partition,
             step.hints().index().are_of(*partition) || may_hold_strays,
-            step.hints().index().begun(*partition) + step.layouts().strays_written(),
+            step.hints().index().begun(*partition) + step.layouts().handover_restarts(),
         )
     });
     HintsHeld {
