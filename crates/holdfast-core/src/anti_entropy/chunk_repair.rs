@@ -136,11 +136,14 @@ impl ChunkRepairOp {
             return;
         }
         match step.chunks().stored(id.partition, id.chunk) {
-            Ok(Some(chunk)) if chunk.holds(id.piece) => return Self::spawn_for(step, chunk.header, id.piece),
-            Ok(_) => step.chunks_mut().pieces_mut().forget(id.chunk, Some(id.piece)),
-            Err(_) => {}
+            Ok(Some(chunk)) if chunk.holds(id.piece) => Self::spawn_for(step, chunk.header, id.piece),
+            // An absent piece gets no retry delay, or the next error about it would count as damage for that long.
+            Ok(_) => {
+                step.chunks_mut().pieces_mut().forget(id.chunk, Some(id.piece));
+                step.anti_entropy.chunk_repairs.end(id.chunk, true);
+            }
+            Err(_) => step.anti_entropy.chunk_repairs.end(id.chunk, false),
         }
-        step.anti_entropy.chunk_repairs.end(id.chunk, false);
     }
 
     /// Repairs a piece that may be sound, such as one whose read has met an I/O error, which a bad sector gives every

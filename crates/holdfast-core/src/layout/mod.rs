@@ -430,13 +430,6 @@ impl Layout {
             && self.lists == before.lists
             && self.uncovered.is_superset(&before.uncovered)
     }
-
-    /// Whether a member was removed before it had handed over. The others must then offer their chunks again, because
-    /// one that has skipped a damaged copy may have relied on that member (rule L5).
-    pub(crate) fn has_lost_holder_since(&self, before: &Self) -> bool {
-        let removed = |layout: &Self| layout.moving.map_or(0, |moving| moving.removed);
-        removed(self) > removed(before)
-    }
 }
 
 #[cfg(test)]

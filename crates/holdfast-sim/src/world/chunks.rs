@@ -188,12 +188,7 @@ impl World {
                 self.feed(monitor, member, Input::ChunkWritten(token, result));
                 self.check_chunk_sums(monitor, member);
             }
-            Some(StoreEvent::ChunkRead(token, result)) => {
-                if result == Err(ReadError::Corrupt) {
-                    self.note_damaged_read(member, read);
-                }
-                self.feed(monitor, member, Input::ChunkRead(token, result));
-            }
+            Some(StoreEvent::ChunkRead(token, result)) => self.feed(monitor, member, Input::ChunkRead(token, result)),
             Some(StoreEvent::PieceRead(token, result)) => self.feed(monitor, member, Input::PieceRead(token, result)),
             Some(StoreEvent::ChunksScrubbed(token, found)) => {
                 self.feed(monitor, member, Input::ChunksScrubbed(token, found));

@@ -34,8 +34,6 @@ pub(super) struct Handover {
     stage: HandoverStage,
     /// The chunks that the disk held at the start, each with the members to which it was offered.
     offers: BTreeMap<(Partition, ChunkId), BTreeSet<NodeId>>,
-    /// The chunks that the member has found damaged while it was handing over its chunks.
-    found_damaged: BTreeSet<ChunkId>,
 }
 
 /// Whether a message asks a home if it holds a chunk. An only home is asked to confirm it as a piece (rule E6).
@@ -62,15 +60,6 @@ impl World {
         }
     }
 
-    /// Notes that a member's read of a chunk has found damage.
-    pub(super) fn note_damaged_read(&mut self, member: usize, chunk: Option<ChunkId>) {
-        if let Some(handover) = &mut self.rules.handovers[member]
-            && handover.stage == HandoverStage::Chunks
-        {
-            handover.found_damaged.extend(chunk);
-        }
-    }
-
     /// Follows a member's handover after a step, and checks it if it has just ended.
     pub(super) fn watch_handover(&mut self, monitor: &mut Monitor, member: usize) {
         let Some(node) = self.node_of(member).filter(|_| !monitor.has_real_jobs) else {
@@ -87,13 +76,9 @@ impl World {
             self.queue.push(self.now_us, Event::DisturbHandover(member));
         }
         let held = self.members[member].disk.store.pieces().map(|piece| piece.id());
-        let handover = known.unwrap_or_else(|| Handover {
-            stamp,
-            stage,
-            offers: held.map(|id| ((id.partition, id.chunk), BTreeSet::new())).collect(),
-            found_damaged: BTreeSet::new(),
-        });
-        self.rules.handovers[member] = Some(Handover { stage, ..handover });
+        let unoffered = || held.map(|id| ((id.partition, id.chunk), BTreeSet::new())).collect();
+        let offers = known.map_or_else(unoffered, |known| known.offers);
+        self.rules.handovers[member] = Some(Handover { stamp, stage, offers });
     }
 
     /// A home that keeps a chunk in a settled layout owes only the copies that the budget counts on, because
@@ -109,10 +94,11 @@ impl World {
                 .chunk_header(*chunk)
                 .filter(|_| !of.disk.removed.contains(chunk))?;
             let homes = layout.new_homes(chunk.0, layout.chunk_copies(n_of_any(&registry, header.owner.bucket)?));
+            // A home cannot send a rotten copy. It counts as damaged instead (rule R5), and the intact holders still wait.
+            let is_rotten = || (of.disk.store.pieces()).any(|piece| piece.header.id == chunk.1 && piece.is_damaged);
             let needed = match (homes.contains(&of.id) && !layout.is_joint(), layout.is_moving_chunks()) {
                 (false, _) => homes.len(),
-                // A home skips a copy that it cannot read, and offers it after the repair (rule R5).
-                (true, true) if handover.found_damaged.contains(&chunk.1) => 1,
+                (true, true) if is_rotten() => 1,
                 (true, true) => homes.len() / 2 + 1,
                 (true, false) => 1,
             };

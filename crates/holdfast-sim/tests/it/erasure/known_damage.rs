@@ -17,7 +17,7 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::effect::Notice;
 use holdfast_core::wire::layout_message::LayoutReply;
-use holdfast_core::wire::message::Message;
+use holdfast_core::wire::message::{Message, OpId};
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{Put, PutValue, ReadChunk, Request};
@@ -31,7 +31,7 @@ use super::reads::forge;
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::{
     bucket, damage, must_put, place, put_without, register_bucket, settled_roles, sloppy_value, stored, stored_at,
-    value,
+    value, write_chunk,
 };
 use crate::planted::holds_only_without;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, must_hold, node_at, settings};
@@ -654,5 +654,26 @@ fn a_damaged_table_stays_without_peers_beyond_the_budget_and_under_a_weak_bucket
         );
         cluster.nodes[a].1.has_damaged_table = true;
         assert!(!asks_to_set_rows_aside(&mut cluster), "N={n}");
+    }
+}
+
+/// The first report delayed the next repair by five minutes, and the second one counted as damage until then.
+#[test]
+fn reports_about_an_absent_piece_are_no_damage() {
+    let mut cluster = SmallCluster::new(3);
+    cluster.hold(0, 1);
+    write_chunk(&mut cluster, 0);
+    let (sender, mut report) = cluster.copy_held(0, 1).pop().expect("a write");
+    cluster.drop_held(0, 1);
+    let mut absent = PieceId::of_copy(PARTITION, chunk());
+    absent.chunk.index += 1;
+    report.message = Message::Piece {
+        op: OpId(1),
+        ask: Box::new(PieceRequest::Suspect(absent)),
+    };
+    for _ in 0..2 {
+        cluster.deliver(1, vec![(sender, report.clone())]);
+        cluster.pass_ms(1_000);
+        assert!(!is_damaged(&cluster, 1));
     }
 }
