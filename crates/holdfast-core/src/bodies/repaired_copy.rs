@@ -9,12 +9,10 @@ use alloc::vec;
 use crate::bodies::piece_handover::{PieceHandover, Scope, is_plain_copy};
 use crate::bodies::placement::Placement;
 use crate::replica::ReplicaLayer;
-use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::erasure::{Piece, PieceId};
 use crate::types::ids::NodeId;
-use crate::types::storage::Batch;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
@@ -26,9 +24,10 @@ pub(crate) struct OfferRepairedCopyOp {
 }
 
 impl OfferRepairedCopyOp {
-    /// Begins the offer if the write that is ending replaces a damaged copy.
+    /// Begins the offer if the write that is ending replaces a damaged copy. During a change, the handover repeats, too.
     pub(crate) fn spawn_if_damaged(step: &mut ReplicaStep<'_>, copy: PieceId) {
         if step.chunks().pieces().is_damaged(copy) {
+            step.layouts_mut().note_repaired_copy();
             let id = step.new_op();
             step.io_mut().spawned.push(Box::new(Self { id, copy, offer: None }));
         }
@@ -38,7 +37,7 @@ impl OfferRepairedCopyOp {
         let Ok(Some(chunk)) = step.chunks().stored(self.copy.partition, self.copy.chunk) else {
             return Progress::Done;
         };
-        // A former home never skips a copy, and an unconfirmed disk must not give its pieces to others (rule S1).
+        // Strays have their worklist (rule E6), and an unconfirmed disk must not give its pieces to others (rule S1).
         let is_own_copy = Placement::of_header(step.buckets(), &chunk.header).is_some_and(|placement| {
             is_plain_copy(placement, &chunk) && placement.piece_of(step.me()) == Some(Piece::Copy)
         });
@@ -49,21 +48,15 @@ impl OfferRepairedCopyOp {
         self.advance(step, OperationEvent::Start)
     }
 
-    /// Makes one attempt. If it fails while chunks are moving, the handover takes over, because its end restores the
-    /// budget (rule T1). Otherwise the next comparison does.
+    /// Makes one attempt. If that fails, the next comparison of chunks reaches the home.
     fn advance(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Progress {
         let Some(offer) = &mut self.offer else {
             return Progress::Until(step.now().mono_us);
         };
-        let Some(outcome) = offer.handle(step, event) else {
-            return Progress::Until(offer.wake_us);
-        };
-        if outcome.left > 0 && step.layout().is_moving_chunks() {
-            let mut batch = Batch::default();
-            step.layouts_mut().restart_handover(HandoverStage::Chunks, &mut batch);
-            step.disk_mut().write_changes(batch);
+        match offer.handle(step, event) {
+            Some(_) => Progress::Done,
+            None => Progress::Until(offer.wake_us),
         }
-        Progress::Done
     }
 }
 

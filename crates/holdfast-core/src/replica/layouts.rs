@@ -48,6 +48,8 @@ pub(crate) struct LayoutState {
     /// Homes may have changed since the last handover ended. So chunks of any partition may be misplaced.
     have_homes_changed: bool,
     restarts: u64,
+    /// The handover has skipped a damaged copy since the last repair of one, or an earlier process may have.
+    may_have_skipped: bool,
     /// When the throttle for moves admits the next incoming chunk, in monotonic microseconds.
     next_turn_us: u64,
 }
@@ -82,6 +84,7 @@ impl LayoutState {
             },
             have_homes_changed: !is_done,
             restarts: 0,
+            may_have_skipped: true,
             next_turn_us: 0,
         })
     }
@@ -202,7 +205,7 @@ impl Layouts<'_> {
         let stage = if !self.layout().keeps_homes_of(before) {
             self.state.have_homes_changed = true;
             HandoverStage::Hints
-        } else if self.layout().keeps_codes_of(before) && !self.layout().has_lost_holder_since(before) {
+        } else if self.layout().keeps_codes_of(before) {
             self.state.handover
         } else {
             self.state.handover.min(HandoverStage::Chunks)
@@ -226,8 +229,23 @@ impl Layouts<'_> {
         }
     }
 
+    pub(crate) const fn note_skipped_copy(&mut self) {
+        self.state.may_have_skipped = true;
+    }
+
+    /// Repeats the handover of chunks if it may have skipped the copy that was just repaired. This member no longer counts
+    /// as a loss, and the end of the change restores the budget (rule T1).
+    pub(crate) fn note_repaired_copy(&mut self) {
+        let is_changing = self.layout().is_joint() || self.layout().is_moving_chunks();
+        if is_changing && core::mem::take(&mut self.state.may_have_skipped) {
+            let mut batch = Batch::default();
+            self.restart_handover(HandoverStage::Chunks, &mut batch);
+            self.disk.write_changes(batch);
+        }
+    }
+
     /// Takes the handover back to a stage, also across a restart once `batch` is synced. A running scan does not count.
-    pub(crate) fn restart_handover(&mut self, stage: HandoverStage, batch: &mut Batch) {
+    fn restart_handover(&mut self, stage: HandoverStage, batch: &mut Batch) {
         self.state.handover = self.state.handover.min(stage);
         self.state.restarts += 1;
         batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());

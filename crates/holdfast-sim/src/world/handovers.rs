@@ -94,9 +94,10 @@ impl World {
                 .chunk_header(*chunk)
                 .filter(|_| !of.disk.removed.contains(chunk))?;
             let homes = layout.new_homes(chunk.0, layout.chunk_copies(n_of_any(&registry, header.owner.bucket)?));
-            // A home cannot send a rotten copy. It counts as damaged instead (rule R5), and the intact holders still wait.
+            // A member cannot send a rotten copy. If it keeps that copy, it counts as damaged instead (rule R5).
             let is_rotten = || (of.disk.store.pieces()).any(|piece| piece.header.id == chunk.1 && piece.is_damaged);
             let needed = match (homes.contains(&of.id) && !layout.is_joint(), layout.is_moving_chunks()) {
+                (false, _) if layout.is_joint() && is_rotten() => 0,
                 (false, _) => homes.len(),
                 (true, true) if is_rotten() => 1,
                 (true, true) => homes.len() / 2 + 1,

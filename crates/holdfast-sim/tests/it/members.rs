@@ -429,8 +429,7 @@ fn holders(cluster: &SmallCluster, copy: PieceId) -> [bool; 3] {
     [1, 2, 3].map(|at| cluster.nodes[at].1.has_chunk(copy.partition, copy.chunk))
 }
 
-/// Lets 1 repair its copy from 0, but not offer it.
-const fn loses_offers(from: usize, to: usize, message: &Message) -> bool {
+const fn is_offer_or_write_of_0(from: usize, to: usize, message: &Message) -> bool {
     match message {
         Message::WriteChunk { .. } => from == 0,
         Message::Piece { .. } => from == 1 && to > 1,
@@ -440,39 +439,37 @@ const fn loses_offers(from: usize, to: usize, message: &Message) -> bool {
 
 /// After the repair 1 no longer counted as a loss, so removing 0 left one copy under a budget of one.
 #[test]
-fn a_copy_that_was_skipped_as_damaged_is_offered_after_its_repair() {
+fn the_repair_of_a_skipped_copy_restarts_the_handover() {
+    // A power cut comes before the repair, after it, or never.
+    for cut_when_repaired in [Some(false), Some(true), None] {
+        let (mut cluster, copy) = with_a_skipped_copy();
+        if cut_when_repaired == Some(false) {
+            cluster.cut_power(1);
+        }
+        cluster.loses = |from, to, message| {
+            matches!(message, Message::WriteChunk { .. }) || is_offer_or_write_of_0(from, to, message)
+        };
+        let is_repaired = (0..600).any(|_| {
+            cluster.pass_ms(1_000);
+            holders(&cluster, copy)[0]
+        });
+        assert!(is_repaired, "{cut_when_repaired:?}");
+        if cut_when_repaired == Some(true) {
+            assert_eq!(holders(&cluster, copy), [true, false, false]);
+            cluster.cut_power(1);
+        }
+        cluster.loses = is_offer_or_write_of_0;
+        cluster.pass_ms(MINUTE_MS);
+        assert_eq!(holders(&cluster, copy), [true; 3], "{cut_when_repaired:?}");
+    }
+}
+
+#[test]
+fn a_repaired_copy_is_offered_to_the_other_homes() {
     let (mut cluster, copy) = with_a_skipped_copy();
+    // The handover sends copies, whereas an offer has the homes fetch them.
     cluster.loses = |_, _, message| matches!(message, Message::WriteChunk { .. });
     cluster.pass_ms(10 * MINUTE_MS);
-    assert_eq!(holders(&cluster, copy), [true; 3]);
-}
-
-#[test]
-fn the_handover_restarts_if_the_offer_of_a_repaired_copy_fails() {
-    let (mut cluster, copy) = with_a_skipped_copy();
-    cluster.loses = loses_offers;
-    cluster.pass_ms(10 * MINUTE_MS);
-    assert_eq!(holders(&cluster, copy), [true; 3]);
-}
-
-/// A power cut ends the offer of 1. The removal of 0 changes no home, and so restarted no handover.
-#[test]
-fn all_members_offer_their_chunks_again_if_a_leaving_member_is_removed() {
-    let (mut cluster, copy) = with_a_skipped_copy();
-    cluster.loses = loses_offers;
-    let is_repaired = (0..600).any(|_| {
-        cluster.pass_ms(1_000);
-        holders(&cluster, copy)[0]
-    });
-    assert!(is_repaired);
-    cluster.cut_power(1);
-    cluster.isolate(0);
-    cluster.pass_ms(2 * MINUTE_MS);
-    assert_eq!(holders(&cluster, copy), [true, false, false]);
-    cluster
-        .change(1, edits(&[Remove(node_at(0))]))
-        .expect("within the budget");
-    cluster.pass_ms(MINUTE_MS);
     assert_eq!(holders(&cluster, copy), [true; 3]);
 }
 

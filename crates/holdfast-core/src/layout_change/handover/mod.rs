@@ -472,12 +472,13 @@ impl Operation<LayoutLayer> for HandoverOp {
     }
 
     fn own_chunk_read(&mut self, step: &mut LayoutStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
-        // Skips a corrupt chunk: there may be no copy to repair it from, and the change must still end. A member with
-        // an intact copy still waits for the homes. A former home must not skip a chunk, as it drops its copy next.
+        // Skips a corrupt chunk: there may be no copy to repair it from, and the change must still end. Its repair restarts
+        // the handover. A former home in a settled layout must not skip a chunk, as it drops its copy next.
         if let (Err(ReadError::Corrupt), Some(PageTask::Send(home, at))) = (&result, self.tasks.front())
             && (step.layout().is_joint() || self.offers[*at].is_for(step.me()))
         {
             self.offers[*at].note(*home, true);
+            step.layouts_mut().note_skipped_copy();
         }
         PushChunk::take_body(&mut self.chunk, result);
         let (Some(chunk), Some(PageTask::Send(home, _))) = (&self.chunk, self.tasks.front()) else {
