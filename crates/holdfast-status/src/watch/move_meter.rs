@@ -41,7 +41,8 @@ impl MoveMeter {
         };
         let counts = [left, stats.rows_moved, stats.bytes_moved];
         self.most_left.take_if(|(most, _)| *most < left);
-        self.unchanged.take_if(|(known, _)| *known != counts);
+        // A handover that has ended may restart with the same counts.
+        self.unchanged.take_if(|(known, _)| is_done || *known != counts);
         let (total, began) = *self.most_left.get_or_insert((left, now));
         let idle_s = if is_done {
             0
@@ -59,5 +60,37 @@ impl MoveMeter {
             idle_s,
             waits_for: stats.waits_for.map(|node| node.0),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use holdfast_core::layout::Member;
+    use holdfast_core::types::ids::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_restarted_handover_is_idle_only_since_its_restart() {
+        let member = Member {
+            id: NodeId(1),
+            name: "n1".to_owned(),
+            zone: String::new(),
+            host: "a".to_owned(),
+            capacity_bytes: 1,
+            is_witness: false,
+        };
+        let (layout, began) = (Layout::new(vec![member], 0), Instant::now());
+        let mut meter = MoveMeter::default();
+        let mut idle_s = |stage, at_s| {
+            let now = began + Duration::from_secs(at_s);
+            meter.read(&layout, (stage, MoveStats::default()), now).idle_s
+        };
+        assert_eq!(idle_s(HandoverStage::Chunks, 0), 0);
+        assert_eq!(idle_s(HandoverStage::Done, 10), 0);
+        assert_eq!(idle_s(HandoverStage::Chunks, 3_600), 0);
+        assert_eq!(idle_s(HandoverStage::Chunks, 3_660), 60);
     }
 }
