@@ -48,8 +48,8 @@ pub(crate) struct LayoutState {
     /// Homes may have changed since the last handover ended. So chunks of any partition may be misplaced.
     have_homes_changed: bool,
     restarts: u64,
-    /// The handover has skipped a damaged copy since the last repair of one, or an earlier process may have.
-    may_have_skipped: bool,
+    /// The handover has skipped a damaged copy since the last repair of one.
+    has_skipped: bool,
     /// When the throttle for moves admits the next incoming chunk, in monotonic microseconds.
     next_turn_us: u64,
 }
@@ -84,7 +84,7 @@ impl LayoutState {
             },
             have_homes_changed: !is_done,
             restarts: 0,
-            may_have_skipped: true,
+            has_skipped: false,
             next_turn_us: 0,
         })
     }
@@ -218,37 +218,43 @@ impl Layouts<'_> {
         self.state.handover = stage;
         if stage == HandoverStage::Done {
             self.state.have_homes_changed = false;
-            self.write_meta(HANDED_OVER_KEY, &self.layout().stamp());
+            // A crash may hide the repair of a skipped copy, so the next process must repeat the handover.
+            if !self.owes_skipped_copy() {
+                self.write_meta(HANDED_OVER_KEY, &self.layout().stamp());
+            }
         }
     }
 
     /// Restarts the handover of rows if this node writes a row although a layout change has made it a former home.
     pub(super) fn note_if_stray(&mut self, place: &Place, batch: &mut Batch) {
         if self.layout().stamp() != LayoutStamp::FOUNDING && !self.buckets().is_home_of(self.me(), place) {
-            self.restart_handover(HandoverStage::Rows, batch);
+            self.restart_handover(HandoverStage::Rows);
+            batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
         }
     }
 
     pub(crate) const fn note_skipped_copy(&mut self) {
-        self.state.may_have_skipped = true;
+        self.state.has_skipped = true;
+    }
+
+    /// Whether a change is under way whose new homes may lack a copy that the handover has skipped.
+    fn owes_skipped_copy(&self) -> bool {
+        self.state.has_skipped && (self.layout().is_joint() || self.layout().is_moving_chunks())
     }
 
     /// Repeats the handover of chunks if it may have skipped the copy that was just repaired. This member no longer counts
     /// as a loss, and the end of the change restores the budget (rule T1).
     pub(crate) fn note_repaired_copy(&mut self) {
-        let is_changing = self.layout().is_joint() || self.layout().is_moving_chunks();
-        if is_changing && core::mem::take(&mut self.state.may_have_skipped) {
-            let mut batch = Batch::default();
-            self.restart_handover(HandoverStage::Chunks, &mut batch);
-            self.disk.write_changes(batch);
+        if self.owes_skipped_copy() {
+            self.state.has_skipped = false;
+            self.restart_handover(HandoverStage::Chunks);
         }
     }
 
-    /// Takes the handover back to a stage, also across a restart once `batch` is synced. A running scan does not count.
-    fn restart_handover(&mut self, stage: HandoverStage, batch: &mut Batch) {
+    /// Takes the handover back to a stage. A running scan does not count.
+    fn restart_handover(&mut self, stage: HandoverStage) {
         self.state.handover = self.state.handover.min(stage);
         self.state.restarts += 1;
-        batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
     }
 
     /// Books a chunk's turn under this node's throttle, and returns how long its sender must wait, in microseconds. All

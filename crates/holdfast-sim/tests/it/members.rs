@@ -464,6 +464,17 @@ fn the_repair_of_a_skipped_copy_restarts_the_handover() {
     }
 }
 
+/// A power cut just after the repair's write leaves an intact copy, and no trace of its repair.
+#[test]
+fn a_handover_that_skipped_a_copy_repeats_after_a_power_cut() {
+    let (mut cluster, _) = with_a_skipped_copy();
+    for (at, has_skipped) in [(2, false), (1, true)] {
+        cluster.cut_power(at);
+        let stage = cluster.nodes[at].0.move_progress().0;
+        assert_eq!(stage != HandoverStage::Done, has_skipped, "{at} is at {stage:?}");
+    }
+}
+
 #[test]
 fn a_repaired_copy_is_offered_to_the_other_homes() {
     let (mut cluster, copy) = with_a_skipped_copy();
