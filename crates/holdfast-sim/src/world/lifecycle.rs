@@ -156,9 +156,10 @@ impl World {
                 format!("n{member} is killed (power cut: {power}) and keeps {kept} of {unsynced} unsynced batches")
             });
             of.end_process(self.now_us);
+            self.note_surviving_votes(member, last_kept);
         }
         if power {
-            of.kernel = self.fault_rng.next_u128().to_be_bytes();
+            self.members[member].kernel = self.fault_rng.next_u128().to_be_bytes();
         } else {
             self.disconnect_clients(member);
         }
@@ -215,6 +216,7 @@ impl World {
         of.disk.store.crash_keeping(usize::MAX, usize::MAX);
         of.end_process(self.now_us);
         let at_us = self.now_us + of.restart_after_us;
+        self.note_surviving_votes(member, last);
         self.queue.push(at_us, Event::Start { member });
         monitor.trace.line(self.now_us, || format!("n{member} has stopped"));
     }

@@ -8,6 +8,7 @@ use holdfast_core::types::member::facts::{NodeFacts, Trust};
 use holdfast_core::types::old_copy::KeptData;
 use holdfast_core::types::storage::Space;
 use holdfast_store::MemoryStore;
+use holdfast_store::memory::MemoryPiece;
 
 use super::{Event, Process, World};
 use crate::coverage::Situation;
@@ -140,7 +141,8 @@ impl World {
         }
         let victim = self.victim();
         if let Process::Up(node) = &self.members[victim].process {
-            self.old_copy = match self.old_copy.take().filter(|copy| copy.actor == node.actor()) {
+            let old_copy = self.old_copy.take();
+            self.old_copy = match old_copy.filter(|copy| copy.actor == node.actor() && !self.revives_rot(copy)) {
                 Some(copy) if copy.due_us <= self.now_us && self.is_known_as_old(&copy) => {
                     monitor.coverage.note_fault(FaultKind::OldCopy);
                     monitor.coverage.note(Situation::CopiesPutBack);
@@ -170,6 +172,13 @@ impl World {
             bound: facts.tick_bound,
             due_us: self.now_us + self.fault_rng.between(COPY_AGE_US.0, COPY_AGE_US.1),
         })
+    }
+
+    /// Whether a backup has a rotten piece that has been collected since. No member could repair it, and only the sweep
+    /// removes it, long after the end of a run (rule R5).
+    fn revives_rot(&self, copy: &DiskBackup) -> bool {
+        let mut rotten = (copy.store.pieces().map(MemoryPiece::id)).filter(|id| !copy.store.has_piece(*id));
+        rotten.any(|id| (self.members.iter()).all(|of| of.disk.stored((id.partition, id.chunk)).is_none()))
     }
 
     /// Whether every other member knows of later writes. Without that knowledge no rule can detect the old copy.

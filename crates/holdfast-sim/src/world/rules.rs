@@ -140,6 +140,12 @@ impl World {
         }
     }
 
+    /// The next process numbers its writes anew, so votes count now if they have survived, or never.
+    pub(super) fn note_surviving_votes(&mut self, member: usize, last_kept: WriteSeq) {
+        self.note_synced_votes(member, last_kept);
+        self.members[member].disk.unsynced_votes.clear();
+    }
+
     /// Checks the answer to a round that has asked for so many homes.
     pub(crate) fn check_commits(&self, monitor: &mut Monitor, request: RequestId, needed: usize) {
         let found = self.rules.votes.check_answer(request, needed);

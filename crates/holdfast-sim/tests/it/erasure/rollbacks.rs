@@ -11,7 +11,7 @@ use holdfast_core::wire::message::{Message, Refusal};
 use holdfast_core::wire::request::{Answer, Put, PutValue, Request, WriteChunk};
 use holdfast_store::MemoryStore;
 
-use super::one_chunk::{body, chunk, coded, commit, happens, holdings, is_read, write};
+use super::one_chunk::{body, chunk, coded, commit, happens, is_read, write};
 use crate::one_key::{
     four_nodes, four_nodes_with_bucket, must_put, place, put_without, read, register_bucket, stored, value,
 };
@@ -189,8 +189,8 @@ fn two_wiped_disks_give_up_without_a_restart() {
     assert_eq!(read(&mut cluster, a, 3), ["kept"]);
 }
 
-#[test]
-fn the_sweep_removes_the_kept_piece_of_a_deleted_object() {
+/// Returns a cluster and its member whose old copy has brought back the only piece of a deleted object.
+fn with_a_revived_piece(is_rotten: bool) -> (SmallCluster, usize) {
     let (mut cluster, [a, ..]) = coded::<2, 1, 3>(None);
     let write = WriteChunk {
         settings: settings(2),
@@ -201,13 +201,37 @@ fn the_sweep_removes_the_kept_piece_of_a_deleted_object() {
     };
     assert_eq!(cluster.ask(a, Request::WriteChunk(write)), Answer::ChunkWritten);
     commit(&mut cluster, a);
-    let snapshots = take_snapshots(&mut cluster, &[a]);
+    let mut snapshots = take_snapshots(&mut cluster, &[a]);
+    if is_rotten {
+        let piece = snapshots[0].1.pieces().next().expect("the member is a home").id();
+        assert!(snapshots[0].1.corrupt_piece(piece));
+    }
     delete(&mut cluster, a);
-    let is_collected = |cluster: &SmallCluster| holdings(cluster).concat().is_empty();
     assert!(happens(&mut cluster, COLLECTION_MS, is_collected));
     roll_back(&mut cluster, snapshots);
     assert!(!is_collected(&cluster));
+    (cluster, a)
+}
+
+fn is_collected(cluster: &SmallCluster) -> bool {
+    cluster.nodes.iter().all(|node| node.1.pieces().next().is_none())
+}
+
+#[test]
+fn the_sweep_removes_the_kept_piece_of_a_deleted_object() {
+    let (mut cluster, _) = with_a_revived_piece(false);
     assert!(happens(&mut cluster, 3 * COLLECTION_MS, is_collected));
+}
+
+/// No member can repair that piece (rule R5).
+#[test]
+fn the_sweep_ends_the_damage_of_a_rotten_piece_of_a_deleted_object() {
+    let (mut cluster, a) = with_a_revived_piece(true);
+    let is_damaged = |cluster: &SmallCluster| cluster.nodes[a].0.disk_health().damage.is_damaged;
+    let has_budget = |cluster: &SmallCluster| cluster.nodes.iter().all(|node| node.0.budget().durable_disks == 1);
+    assert!(happens(&mut cluster, MESSAGE_LIFE_MS, is_damaged) && !has_budget(&cluster));
+    assert!(happens(&mut cluster, 3 * COLLECTION_MS, is_collected));
+    assert!(happens(&mut cluster, COLLECTION_MS, has_budget) && !is_damaged(&cluster));
 }
 
 /// A full disk retried the merge of its old records in silence, so giving up seemed to do nothing.
