@@ -144,7 +144,7 @@ impl AntiEntropyStep<'_> {
             return quorums.iter().all(|(_, w)| *w > 1);
         }
         let lost = layout.unsound_members(&BTreeSet::from([self.me()]), facts);
-        layout.cover(&lost, &quorums, facts.planted).is_some()
+        layout.covers_rows(&lost, &quorums, facts.planted)
     }
 }
 

@@ -158,6 +158,27 @@ impl Layout {
     ) -> Option<Cover> {
         let remembered = self.moving.filter(|_| !Planted::EarlierRemovalForgotten.is(planted));
         let removed = remembered.map_or(0, |moving| usize::from(moving.removed));
+        self.cover_beside(removed, lost, quorums, planted)
+    }
+
+    /// Whether the budget covers members that lose their rows but keep their pieces (rule R3). Members that were removed
+    /// earlier do not count: their rows were copied before the layout settled, and only their chunks are still moving.
+    pub(crate) fn covers_rows(
+        &self,
+        lost: &BTreeSet<NodeId>,
+        quorums: &QuorumsInUse,
+        planted: Option<Planted>,
+    ) -> bool {
+        self.cover_beside(0, lost, quorums, planted).is_some()
+    }
+
+    fn cover_beside(
+        &self,
+        removed: usize,
+        lost: &BTreeSet<NodeId>,
+        quorums: &QuorumsInUse,
+        planted: Option<Planted>,
+    ) -> Option<Cover> {
         let of_copies = self.spare_copies(quorums).saturating_sub(removed);
         // Each empty slot was left by a removed member, so count the larger of the two numbers and not their sum.
         let of_code = |code| {

@@ -154,7 +154,7 @@ pub struct World {
     loss_rng: Rng,
     witness_rng: Rng,
     asked_changes: BTreeMap<ClientToken, operator::AskedChange>,
-    /// The newest layout in which an operator was left without the outcome of a change, or the autopilot proposed a removal.
+    /// The newest layout in which an operator was left without the outcome of a change.
     undecided_in: Option<LayoutStamp>,
     /// The newest layout whose successor a member may accept or have accepted, and until when.
     voting_until: Option<(LayoutStamp, u64)>,

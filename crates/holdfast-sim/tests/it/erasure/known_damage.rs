@@ -24,7 +24,7 @@ use holdfast_core::wire::request::{Put, PutValue, ReadChunk, Request};
 
 use super::budget::rack;
 use super::one_chunk::{
-    PARTITION, blind_read, body, chunk, coded, commit, copied, edit, erase, first_chunk_of, fragment, happens,
+    PARTITION, blind_read, body, chunk, coded, commit, copied, destroy, edit, erase, first_chunk_of, fragment, happens,
     is_at_rest, is_in_place, is_read, piece_request, pieces, survives, wait_for, wait_for_layout, write, write_as,
 };
 use super::reads::forge;
@@ -398,6 +398,31 @@ fn two_damaged_tables_heal_within_a_budget_of_two() {
     assert_eq!(heal_tables(&mut cluster, 2), 2);
     assert!(record.is_some() && [a, b].iter().all(|at| stored(&cluster, *at, "k") == record));
     assert!(survives(&cluster, 2));
+}
+
+/// The member waited for the end of a handover, which its damage prevented. It holds the last copy of a chunk.
+#[test]
+fn a_table_goes_aside_while_the_chunks_of_a_removed_member_move() {
+    let (mut cluster, [a, b, c]) = copied::<3>(None);
+    write(&mut cluster, a);
+    commit(&mut cluster, a);
+    let record = stored(&cluster, a, "k");
+    cluster.add_spare();
+    cluster.loses = |_, _, message| matches!(message, Message::Piece { .. } | Message::WriteChunk { .. });
+    erase(&mut cluster, b);
+    destroy(&mut cluster, c);
+    let replacement = edits(&[Remove(node_at(c)), replace(c, 3)]);
+    cluster.change(a, replacement).expect("chosen");
+    wait_for_layout(&mut cluster, a, |layout| !layout.is_joint());
+    damage_table(&mut cluster, a);
+    assert!(asks_to_set_rows_aside(&mut cluster) && cluster.nodes[a].0.layout().is_moving_chunks());
+    set_rows_aside(&mut cluster, a);
+    cluster.loses = |_, _, _| false;
+    assert!(happens(&mut cluster, 20 * MINUTE_MS, |cluster| disks_to_lose(
+        cluster, b
+    ) == 1));
+    assert!(record.is_some() && stored(&cluster, a, "k") == record);
+    assert!([a, b, 3].iter().all(|at| pieces(&cluster, *at) == [Piece::Copy]));
 }
 
 /// The member waited for the end of its refill, which the damage prevented.
