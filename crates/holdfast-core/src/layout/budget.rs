@@ -47,6 +47,7 @@ pub enum Service {
 /// The members that count against the budget, besides those that are refilling, damaged or removed.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Losses {
+    /// Members that are down, or whose removal is being voted on.
     pub down: BTreeSet<NodeId>,
     /// Members that report a missing copy of some object, which lowers the budget. Only members in
     /// [`CodeFacts::damaged`] also prevent a removal, because a piece of an unfinished upload can be missing for ever.

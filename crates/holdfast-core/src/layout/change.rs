@@ -263,6 +263,14 @@ impl Layout {
         })
     }
 
+    /// The members that a successor removes, unlike those that leave it after their handover.
+    pub(crate) fn removed_by<'a>(&'a self, next: &'a Self) -> impl Iterator<Item = NodeId> + 'a {
+        let removed_count = |layout: &Self| layout.moving.unwrap_or_default().removed;
+        let counts_more = removed_count(next) > removed_count(self);
+        let members = self.members.iter().map(|member| member.id);
+        members.filter(move |node| next.role(*node).map_or(counts_more, |role| role == MemberRole::Gone))
+    }
+
     pub(super) fn successor(&self) -> Self {
         let mut next = self.clone();
         next.stamp.epoch += 1;

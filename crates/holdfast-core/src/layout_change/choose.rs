@@ -99,6 +99,7 @@ impl ChooseOp {
             begun_us: step.now().mono_us,
         };
         step.work.steering += 1;
+        step.work.proposals.push(op.own.clone());
         step.begun.push(Box::new(op));
     }
 
@@ -163,6 +164,7 @@ impl ChooseOp {
 
     fn finish(&self, step: &mut LayoutStep<'_>, result: Result<LayoutStamp, LayoutRefusal>) -> Progress {
         step.work.steering -= 1;
+        step.work.proposals.retain(|layout| !Arc::ptr_eq(layout, &self.own));
         if let Some((token, _)) = self.operator {
             step.emit(Effect::LayoutAnswer(token, result));
         } else {

@@ -23,6 +23,7 @@ mod take_over;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
@@ -79,6 +80,8 @@ pub(crate) struct LayoutWork {
     is_handing_over: bool,
     /// The number of running `SurveyOp`s and `ChooseOp`s.
     steering: usize,
+    /// The layouts that the running `ChooseOp`s propose.
+    pub(crate) proposals: Vec<Arc<Layout>>,
     /// Since when this node has held an accepted proposal for the next layout, in monotonic microseconds.
     accepted_us: Option<u64>,
     /// The members that are down, and since when that set has been unchanged, in monotonic microseconds.

@@ -6,7 +6,7 @@
 //! A layout of 255 members has half a megabyte. So a member that is behind fetches it from one other member at a time,
 //! although all of them announce themselves and compare after a change.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 
 use crate::layout::{Budget, CodeFacts, Layout, LayoutChange, LayoutRefusal, LayoutStamp, Losses};
@@ -68,13 +68,22 @@ impl Node {
         code_facts(&self.config.layout, &self.membership, buckets.registry(), None)
     }
 
+    /// The members whose removal this node has proposed or voted for. They count as lost even if they are up, because
+    /// the removal may be chosen at any moment (rule T1).
+    #[must_use]
+    pub fn pending_removals(&self) -> BTreeSet<NodeId> {
+        let next_layouts = (self.replica.layouts().next_layouts()).chain(&self.layout_work.proposals);
+        next_layouts.flat_map(|next| self.layout().removed_by(next)).collect()
+    }
+
     /// How many members the cluster can still lose, according to this node's gossip (rule T1). The status also
     /// subtracts the missing pieces that members report.
     #[must_use]
     pub fn budget(&self) -> Budget {
         let members = self.layout().members().iter().map(|member| member.id);
+        let down = members.filter(|node| !self.is_up(*node));
         let losses = Losses {
-            down: members.filter(|node| !self.is_up(*node)).collect(),
+            down: down.chain(self.pending_removals()).collect(),
             ..Losses::default()
         };
         let facts = CodeFacts {

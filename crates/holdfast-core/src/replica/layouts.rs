@@ -100,6 +100,12 @@ impl LayoutState {
         self.vote.accepted.is_some()
     }
 
+    /// The next layouts that this node has accepted, or is storing.
+    pub(crate) fn next_layouts(&self) -> impl Iterator<Item = &Arc<Layout>> {
+        let accepted = self.vote.accepted.iter().map(|(_, layout)| layout);
+        accepted.chain(self.incoming.iter().map(|(layout, _)| layout))
+    }
+
     /// Takes the incoming newer layout, once its batch is synced.
     pub(super) fn take_synced(&mut self, synced: WriteSeq) -> Option<Arc<Layout>> {
         self.incoming

@@ -108,6 +108,7 @@ impl Server for NodeServer {
             half: node.half(),
             load: node.load(),
             not_caught_up: node.not_caught_up(),
+            pending_removals: node.pending_removals(),
         }
     }
 

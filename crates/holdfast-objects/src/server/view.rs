@@ -1,5 +1,7 @@
 //! The cluster as one server sees it.
 
+use std::collections::BTreeSet;
+
 use holdfast_core::layout::{Half, Layout};
 use holdfast_core::node::NodeLoad;
 use holdfast_core::types::garbage::GarbageStats;
@@ -41,6 +43,8 @@ pub struct ClusterView {
     pub load: NodeLoad,
     /// Members with which this node has not caught up since one of the two was away.
     pub not_caught_up: Vec<NodeId>,
+    /// Members whose removal this node has proposed or voted for.
+    pub pending_removals: BTreeSet<NodeId>,
 }
 
 impl ClusterView {
@@ -116,6 +120,7 @@ impl ClusterView {
             half: None,
             load: NodeLoad::default(),
             not_caught_up: Vec::new(),
+            pending_removals: BTreeSet::new(),
             registered_with: None,
         }
     }

@@ -88,7 +88,7 @@ impl World {
     pub fn spend_budget(&mut self, monitor: &mut Monitor, takes_zone: bool) -> bool {
         let present = self.present();
         let reader = *self.loss_rng.pick(&present);
-        let Some(budget) = self.informed_budget(reader).filter(|_| !self.may_budget_fall()) else {
+        let Some(budget) = self.informed_budget(reader).filter(|_| !self.may_budget_fall(reader)) else {
             return false;
         };
         let [of_disks, of_hosts] = self.losses_of(budget.disks, budget.hosts);
@@ -168,12 +168,13 @@ impl World {
     }
 
     /// Whether a change is on its way that the reader cannot know of, and that may lower the budget.
-    fn may_budget_fall(&self) -> bool {
+    fn may_budget_fall(&self, reader: usize) -> bool {
+        let (reader, victim, stamp) = (&self.members[reader], &self.members[self.victim()], self.layout.stamp());
+        let has_returned_in_vote = victim.is_up() && victim.removal_based_on == Some(stamp);
         let asked_in = self.asked_changes.values().map(|asked| asked.stamp);
-        asked_in
-            .chain(self.undecided_in)
-            .any(|stamp| stamp == self.layout.stamp())
+        asked_in.chain(self.undecided_in).any(|asked_in| asked_in == stamp)
             || self.awaits_replacement()
+            || has_returned_in_vote && reader.removal_vote != Some((stamp, reader.incarnation))
     }
 
     /// Whether only these disks hold a record whose hint was lost with its stand-in. The budget does not cover that record

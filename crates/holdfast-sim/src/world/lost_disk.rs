@@ -87,6 +87,8 @@ impl World {
         copies: Option<&DurableCopies>,
         restart_after_us: u64,
     ) {
+        // These votes survive the end of the process, but not that of its disk.
+        self.members[member].disk.unsynced_votes.clear();
         self.kill(monitor, member, false, restart_after_us);
         monitor.truth.copies[member].replaced(copies);
         self.note_lost_pieces(monitor, member);

@@ -5,6 +5,7 @@ use holdfast_core::layout::{LayoutEdit, LayoutRefusal, Member, MemberRole};
 use holdfast_core::node::{AutopilotObstacle, EndCause, Input};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::Notice;
+use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::Message;
 
 use crate::members::{MINUTE_MS, cluster, edits, exists, members, object, wait_minutes, write};
@@ -50,6 +51,39 @@ fn a_failed_disk_is_replaced() {
 #[test]
 fn a_checker_notices_a_goodbye_after_a_failure() {
     must_be_caught(Planted::GoodbyeAfterFailure);
+}
+
+/// A member returned during the vote on its removal. The budget counted it, so a second loss needed `--give-up`.
+#[test]
+fn a_member_that_returns_during_the_vote_on_its_removal_counts_as_lost() {
+    let is_promise: fn(usize, usize, &Message) -> bool =
+        |_, _, message| matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Prepare(_)));
+    let is_acceptance: fn(usize, usize, &Message) -> bool = |_, _, message| matches!(message, Message::LayoutReply { result: Ok(LayoutReply::Vote(vote)), .. } if vote.accepted.is_some());
+    for (is_delayed, informed_min) in [(is_promise, 1), (is_acceptance, 2)] {
+        let mut cluster = cluster(3, 1, None);
+        cluster.change(0, wait_minutes(1)).expect("chosen");
+        for (node, _) in &mut cluster.nodes {
+            node.set_disk(10 * GIB, 100 * GIB);
+        }
+        cluster.pass_ms(10_000);
+        cluster.delay(is_delayed);
+        cluster.end(1, EndCause::Failure);
+        let has_begun = (0..120).any(|_| {
+            cluster.pass_ms(1_000);
+            !cluster.delayed.is_empty()
+        });
+        assert!(has_begun);
+        cluster.restart(1);
+        cluster.pass_ms(1_000);
+        let voters = [0, 2].map(|at| &cluster.nodes[at].0);
+        assert!(voters.iter().all(|node| node.is_up(node_at(1))) && !is_replaced(&cluster));
+        let informed = voters.iter().filter(|node| node.budget().durable_disks == 0).count();
+        assert!(informed >= informed_min, "{informed} of {informed_min}");
+        cluster.end_delays();
+        cluster.pass_ms(2 * MINUTE_MS);
+        assert!(is_replaced(&cluster));
+        assert_eq!(cluster.nodes[0].0.budget().durable_disks, 1);
+    }
 }
 
 /// The estimate took all that a file system holds for data that would move to the spare.

@@ -2,13 +2,15 @@
 
 use holdfast_client::types::protection::Protection;
 use holdfast_core::layout::Losses;
+use holdfast_objects::server::MemberStatus;
 
 use super::{ClusterHealth, MemberReport};
 use crate::layout_change::protection;
 
 impl ClusterHealth<'_> {
     pub(super) fn losses(&self) -> Losses {
-        let down = self.view.members.iter().filter(|member| !member.up);
+        let is_lost = |member: &&MemberStatus| !member.up || self.view.pending_removals.contains(&member.id);
+        let down = self.view.members.iter().filter(is_lost);
         let damaged = self.reporting().filter(|(_, report)| may_lack_copy(report));
         let known = self.damaged_members();
         Losses {

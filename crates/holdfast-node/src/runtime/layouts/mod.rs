@@ -4,12 +4,14 @@
 pub(super) mod autopilot;
 pub(super) mod bucket_copies;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use holdfast_core::layout::duty::DiskDuty;
 use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutRefusal, LayoutStamp};
 use holdfast_core::node::{HandoverStage, Input, MoveStats};
+use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::effect::ClientToken;
 use tokio::sync::{oneshot, watch};
 
@@ -40,6 +42,12 @@ impl RunningNode {
     #[must_use]
     pub fn code_facts(&self) -> CodeFacts {
         self.inner.lock_core().node.code_facts()
+    }
+
+    /// The members whose removal this node has proposed or voted for.
+    #[must_use]
+    pub fn pending_removals(&self) -> BTreeSet<NodeId> {
+        self.inner.lock_core().node.pending_removals()
     }
 
     /// Has the autopilot make a layout change as soon as that is safe. The log says what delays the change.

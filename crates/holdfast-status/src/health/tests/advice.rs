@@ -124,6 +124,15 @@ fn a_disk_that_has_grown_gets_a_tip_unless_its_capacity_was_chosen() {
 }
 
 #[test]
+fn a_member_whose_removal_is_being_voted_on_counts_as_lost() {
+    let mut story = Story::of(3);
+    let disks = |story: &Story| story.judge().protection.expect("this is no gateway").disks;
+    assert_eq!(disks(&story), 1);
+    story.view.pending_removals.insert(NodeId(2));
+    assert_eq!(disks(&story), 0);
+}
+
+#[test]
 fn catching_up_promises_no_loss_and_shows_beside_a_maintenance() {
     let mut story = Story::of(5);
     story.report(1).not_caught_up = vec![3];
