@@ -163,7 +163,7 @@ impl Layout {
     }
 
     /// Whether the budget covers members that lose their rows but keep their pieces (rule R3). Members that were removed
-    /// earlier do not count: their rows were copied before the layout settled, and only their chunks are still moving.
+    /// earlier do not count, although their chunks are still moving. The caller must have delivered its rows to the others.
     pub(crate) fn covers_rows(
         &self,
         lost: &BTreeSet<NodeId>,

@@ -3,7 +3,7 @@
 //!
 //! The loss strikes just before or soon after the other faults end, so no later fault adds to it.
 
-use holdfast_core::layout::MemberRole;
+use holdfast_core::layout::{LayoutStamp, MemberRole};
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::context::Context;
@@ -11,8 +11,10 @@ use holdfast_core::types::ids::{NodeId, Partition, RequestId, SYSTEM_BUCKET, Ver
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
-use holdfast_core::types::storage::Space;
+use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::record::decode_row;
+use holdfast_core::wire::format::rows::decode;
+use holdfast_core::wire::layout_message::LayoutVote;
 use holdfast_core::wire::request::{Answer, PutValue, Request, StateChange, WriteFault};
 use holdfast_store::MemoryStore;
 
@@ -169,12 +171,22 @@ impl World {
 
     /// Whether a change is on its way that the reader cannot know of, and that may lower the budget.
     fn may_budget_fall(&self, reader: usize) -> bool {
-        let (reader, victim, stamp) = (&self.members[reader], &self.members[self.victim()], self.layout.stamp());
+        let (victim, stamp) = (&self.members[self.victim()], self.layout.stamp());
         let has_returned_in_vote = victim.is_up() && victim.removal_based_on == Some(stamp);
         let asked_in = self.asked_changes.values().map(|asked| asked.stamp);
         asked_in.chain(self.undecided_in).any(|asked_in| asked_in == stamp)
             || self.awaits_replacement()
-            || has_returned_in_vote && reader.removal_vote != Some((stamp, reader.incarnation))
+            || has_returned_in_vote && !self.knows_of_removal(reader, victim.id)
+    }
+
+    /// Whether the reader's process has proposed to remove a member, or its disk holds a vote for that.
+    fn knows_of_removal(&self, reader: usize, removed: NodeId) -> bool {
+        let (of, stamp) = (&self.members[reader], self.layout.stamp());
+        let row = of.disk.store.get(Space::Meta, b"layout-vote").ok().flatten();
+        let vote = row.and_then(|row| decode::<(LayoutStamp, LayoutVote)>("vote on a layout", &row).ok());
+        let accepted = vote.and_then(|(based_on, vote)| vote.accepted.filter(|_| based_on == stamp));
+        of.proposed_removal == Some((stamp, of.incarnation))
+            || accepted.is_some_and(|(_, next)| matches!(next.role(removed), None | Some(MemberRole::Gone)))
     }
 
     /// Whether only these disks hold a record whose hint was lost with its stand-in. The budget does not cover that record

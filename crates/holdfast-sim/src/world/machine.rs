@@ -50,8 +50,8 @@ pub struct SimulatedMachine {
     pub failed_run: Option<u64>,
     /// The newest layout from which the operator or the autopilot has asked to remove it.
     pub removal_based_on: Option<LayoutStamp>,
-    /// The newest layout in which it has proposed or accepted a removal, and the incarnation that did.
-    pub removal_vote: Option<(LayoutStamp, u32)>,
+    /// The newest layout in which its autopilot has proposed a removal, and the incarnation that did.
+    pub proposed_removal: Option<(LayoutStamp, u32)>,
     /// A layout has removed it while it was dead.
     pub was_removed: bool,
     /// It has found itself outside the layout, or its disk has died for good.
@@ -124,7 +124,7 @@ impl SimulatedMachine {
             is_dead: false,
             failed_run: None,
             removal_based_on: None,
-            removal_vote: None,
+            proposed_removal: None,
             was_removed: false,
             has_left: false,
             rows_aside: Vec::new(),
@@ -224,9 +224,5 @@ impl SimulatedMachine {
         self.paused_until_us = 0;
         self.piece_stats = PieceStats::default();
         self.connected_to.fill(None);
-    }
-
-    pub fn note_removal_vote(&mut self, based_on: Option<LayoutStamp>) {
-        self.removal_vote = based_on.map(|stamp| (stamp, self.incarnation));
     }
 }

@@ -140,16 +140,9 @@ impl World {
         let until_us = match message {
             Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Accept(..)) => u64::MAX,
             Message::LayoutReply {
-                result: Ok(LayoutReply::Vote(vote)),
+                result: Ok(LayoutReply::Vote(_)),
                 ..
-            } => {
-                let victim = self.ids[self.victim()];
-                if (vote.accepted.as_ref()).is_some_and(|(_, next)| next.role(victim) == Some(MemberRole::Gone)) {
-                    let voter = &mut self.members[from];
-                    voter.note_removal_vote(voter.layout.as_ref().map(|layout| layout.stamp()));
-                }
-                self.now_us + PROMISE_TRAVELS_US
-            }
+            } => self.now_us + PROMISE_TRAVELS_US,
             _ => return,
         };
         let voting = self.members[from]
