@@ -46,7 +46,7 @@ const CHUNKS_WAITING_MAX: usize = 32;
 pub(crate) struct Io<'a> {
     /// The time. This node's clock, corrected by the other members' clocks if it is far off (rule S4).
     pub(crate) now: Now,
-    /// This node's uncorrected clock. Only gossip, which judges the clock, may use it.
+    /// This node's uncorrected clock. Only gossip, which judges the clock, and promises (rule V8) may use it.
     pub(crate) clock: Now,
     /// When the records in this input were read, in Unix milliseconds: now, unless a member sent them (rule G2).
     pub(crate) content_ms: u64,

@@ -206,7 +206,9 @@ impl Acceptor<'_> {
         };
         let receipts = self.read_receipts(place, requests)?;
         let shown = versions.map(|question| self.rows.show_versions(&versions_read(round, question)));
-        let versions = shown.transpose()?.flatten().map(|shown| (self.now().wall_ms, shown));
+        // Outdated readings of other clocks can move the corrected time ahead, which must end no retention (rule V8).
+        let wall_ms = self.now().wall_ms.min(self.io().clock.wall_ms);
+        let versions = shown.transpose()?.flatten().map(|shown| (wall_ms, shown));
 
         (held.state.n, held.state.promised) = (round.n, round.ballot);
         let highest = null_highest.max(versions.as_ref().map(|(_, shown)| shown.highest));

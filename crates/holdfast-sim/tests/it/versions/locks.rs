@@ -369,6 +369,21 @@ fn a_clock_that_is_ahead_ends_no_retention() {
     });
 }
 
+/// `b` went by the median, which an outdated reading and one wrong clock can decide.
+#[test]
+fn a_home_that_follows_the_median_ends_no_retention() {
+    let (mut cluster, [a, b, c, other]) = with_lock(None);
+    let cluster = &mut cluster;
+    let id = must_put(cluster, 1, a, locked_version("locked", compliance(10 * MINUTE_MS))).version;
+    for at in [a, c, other] {
+        cluster.set_clock(at, DAY_MS as i64);
+    }
+    cluster.pass_ms(20_000);
+    cluster.isolate(c);
+    assert!(cluster.nodes[b].0.clock_off_ms().is_some());
+    assert_eq!(refusal(cluster, 2, a, removal_by_round(id)), LOCKED);
+}
+
 /// No node knows yet that the bucket has a lock, except the front end of the put. `c` has missed the put.
 #[test]
 fn a_plain_removal_loses_against_a_lock() {
