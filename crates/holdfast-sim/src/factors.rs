@@ -198,7 +198,7 @@ impl Factor {
 
     /// How many of a thousand seeds draw it. Factors that make a seed expensive are rarer, and those with
     /// prerequisites are more frequent.
-    const fn chance(self, has_five_copies: bool, has_witness: bool) -> u64 {
+    const fn chance(self, has_five_copies: bool, has_witness: bool, has_copies: bool) -> u64 {
         use FaultKind as Fault;
         match self {
             // Real clusters combine five copies with a code and hosts. Independent draws would seldom do so.
@@ -206,6 +206,8 @@ impl Factor {
             Self::Feature(Feature::Hosts) if has_five_copies => 750,
             // Most servers beside a witness have a member for each disk.
             Self::Feature(Feature::Hosts) | Self::Fault(Fault::WitnessFull) if has_witness => 700,
+            // Few seeds that change N go on to collect garbage without a member, and a long run must meet that pair.
+            Self::Feature(Feature::LongAbsence) if has_copies => 800,
             Self::Feature(Feature::Witness) => 125,
             Self::Feature(Feature::FiveCopies) => 120,
             Self::Feature(Feature::Erasure) => 220,
@@ -294,16 +296,15 @@ impl FactorSet {
     }
 
     pub(crate) fn draw(seed: u64, forced: Forced) -> Self {
-        let is_drawn = |factor: Factor, has_five_copies, has_witness| {
+        let is_drawn = |factor: Factor, [has_five_copies, has_witness, has_copies]: [bool; 3]| {
             let mut rng = Rng::numbered(seed, Stream::Factors, factor.number());
             forced.on.has(factor)
-                || !forced.off.has(factor) && rng.per_mille(factor.chance(has_five_copies, has_witness))
+                || !forced.off.has(factor) && rng.per_mille(factor.chance(has_five_copies, has_witness, has_copies))
         };
-        let has_five_copies = is_drawn(Feature::FiveCopies.into(), false, false);
-        let has_witness = is_drawn(Feature::Witness.into(), false, false);
-        let mut drawn: Self = Factor::all()
-            .filter(|factor| is_drawn(*factor, has_five_copies, has_witness))
-            .collect();
+        let has = |feature: Feature| is_drawn(feature.into(), [false; 3]);
+        let has_copies = has(Feature::Members) && has(Feature::Copies);
+        let leading = [has(Feature::FiveCopies), has(Feature::Witness), has_copies];
+        let mut drawn: Self = Factor::all().filter(|factor| is_drawn(*factor, leading)).collect();
         for (one, other, _) in EXCLUSIONS {
             if drawn.can_have(one) && drawn.can_have(other) {
                 drawn = drawn.without(if forced.on.has(one) { other } else { one });

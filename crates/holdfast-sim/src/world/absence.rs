@@ -18,6 +18,8 @@ use crate::rng::{Rng, Stream};
 const PAUSE_US: (u64, u64) = (20_000_000, 78_000_000);
 /// The second pause begins once bodies count as new, and is longer than the wait of garbage and a gate.
 const LAST_PAUSE_US: (u64, u64) = (170_000_000, 235_000_000);
+/// In half of the seeds, the operator changes the layout only for this long after the faults begin.
+pub(super) const EARLY_CHANGES_US: u64 = 45_000_000;
 /// A stand-in is cut off for this long before the second pause.
 const STAND_IN_CUT_US: u64 = 12_000_000;
 /// If no coordinator has left by this time after the pause, any member does.
@@ -54,6 +56,16 @@ impl World {
                 .find(|(from_us, to_us)| (*from_us..*to_us).contains(&at_us))
         });
         pause.map_or(at_us, |(from_us, to_us)| to_us + (at_us - from_us) % 1_000_000)
+    }
+
+    /// Whether the operator's changes end well before the absence, because a running change blocks most collections.
+    pub(super) fn has_early_changes(&self) -> bool {
+        self.absence.begun_us.is_some() && self.plan.seed.is_multiple_of(2)
+    }
+
+    pub(super) fn have_early_changes_ended(&self) -> bool {
+        let has_passed = |begun_us: u64| begun_us + EARLY_CHANGES_US <= self.now_us;
+        self.has_early_changes() && self.absence.begun_us.is_some_and(has_passed)
     }
 
     pub(super) const fn has_long_absence(&self) -> bool {

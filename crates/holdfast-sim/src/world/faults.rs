@@ -2,6 +2,7 @@
 
 use holdfast_core::node::EndCause;
 
+use super::absence::EARLY_CHANGES_US;
 use super::{Event, World};
 use crate::monitor::Monitor;
 use crate::plan::FaultKind;
@@ -56,6 +57,11 @@ impl World {
             }
             self.plan_tending(connected_us, over_us);
             if changes.has_death {
+                let over_us = if self.has_early_changes() && !has_backup {
+                    EARLY_CHANGES_US / 2
+                } else {
+                    over_us
+                };
                 let earliest_us = if has_backup { over_us / 3 } else { 0 };
                 let at_us = self.now_us + self.change_rng.between(earliest_us, over_us * 2 / 3);
                 self.queue.push(at_us, Event::VictimDies);

@@ -36,7 +36,11 @@ impl World {
         if let Some(dead) = self.dead_disks {
             return self.replace_dead_disks(monitor, dead);
         }
-        let Some(plan) = self.plan.changes.filter(|_| !self.healed) else {
+        let Some(plan) = self
+            .plan
+            .changes
+            .filter(|_| !self.healed && !self.have_early_changes_ended())
+        else {
             return;
         };
         let is_raced = self.change_rng.per_mille(200);
