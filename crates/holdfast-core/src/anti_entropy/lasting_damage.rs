@@ -41,8 +41,6 @@ struct Preparation {
     begun_us: u64,
     /// The members with which this disk was compared before abandoning its rows, so that they have even its W=1 writes.
     compared: BTreeSet<NodeId>,
-    /// Another member may lack a row of this disk: the damage hides keys, or a comparison or repair has failed there.
-    has_undelivered: bool,
     /// The replication factors (N) in use, as a healthy member has reported them. This node cannot rely on its own
     /// registry, because the damaged block may hold a bucket's row.
     reported_copies: Option<Vec<u8>>,
@@ -60,16 +58,6 @@ impl LastingDamage {
         if let Some(preparation) = self.preparation.as_mut().filter(|own| own.begun_us <= begun_us) {
             preparation.compared.insert(peer);
         }
-    }
-
-    pub(super) const fn note_undelivered(&mut self) {
-        if let Some(preparation) = &mut self.preparation {
-            preparation.has_undelivered = true;
-        }
-    }
-
-    fn has_undelivered(&self) -> bool {
-        self.preparation.as_ref().is_some_and(|own| own.has_undelivered)
     }
 
     /// Restarts the preparation for abandoning this disk's rows, whose checks may have missed a member's absence.
@@ -93,10 +81,6 @@ impl AntiEntropyStep<'_> {
         let is_sound = |node: &NodeId| !facts.damaged.contains(node) && !facts.refilling.contains(node);
         let source = uncompared.iter().copied().find(is_sound);
         let Some(source) = source.filter(|_| self.may_lose_rows(&facts)) else {
-            // The cause usually lasts, so the comparisons are not repeated at once.
-            if self.anti_entropy.lasting.has_undelivered() {
-                self.anti_entropy.lasting.next_check_us = now.after_ms(WAIT_MS);
-            }
             self.anti_entropy.lasting.preparation = None;
             return;
         };
@@ -105,7 +89,6 @@ impl AntiEntropyStep<'_> {
         let preparation = (self.anti_entropy.lasting.preparation).get_or_insert_with(|| Preparation {
             begun_us: now.mono_us,
             compared: BTreeSet::new(),
-            has_undelivered: false,
             reported_copies: None,
             ends_us: now.after_ms(WAIT_MS),
         });
@@ -161,9 +144,7 @@ impl AntiEntropyStep<'_> {
             return quorums.iter().all(|(_, w)| *w > 1);
         }
         let lost = layout.unsound_members(&BTreeSet::from([self.me()]), facts);
-        // A removed stand-in may have left this disk with the last copy of a record, until a comparison has delivered it.
-        layout.cover(&lost, &quorums, facts.planted).is_some()
-            || !self.anti_entropy.lasting.has_undelivered() && layout.covers_rows(&lost, &quorums, facts.planted)
+        layout.covers_rows(&lost, &quorums, facts.planted)
     }
 }
 

@@ -48,8 +48,6 @@ pub(crate) struct ReadRepairOp {
     damaged: Vec<NodeId>,
     /// Homes that were sent the merged record and have not confirmed it.
     sent: Vec<NodeId>,
-    /// Another home has refused the merged record.
-    is_refused: bool,
     /// The read repair has sent the merged record to a home, or has replaced this node's damaged copy.
     has_written: bool,
     /// A home that was up did not answer or confirm, or this node's damaged copy could not be
@@ -87,7 +85,6 @@ impl ReadRepairOp {
             answered: Vec::new(),
             damaged: Vec::new(),
             sent: Vec::new(),
-            is_refused: false,
             has_written: false,
             is_partial: false,
             lacks_room: false,
@@ -245,9 +242,6 @@ impl ReadRepairOp {
         if !has_failed && self.answered.len() >= others {
             step.hints_mut().end_repair(&self.place);
         }
-        if has_failed && (self.is_refused || !self.sent.is_empty() || self.answered.len() < others) {
-            step.anti_entropy.lasting.note_undelivered();
-        }
         step.anti_entropy.repair.key_repair_ended(&self.place, ended);
         step.anti_entropy.catch_up.key_repair_ended(&self.place, has_failed);
         step.anti_entropy
@@ -368,7 +362,6 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
             }
             Message::WriteReply { result, .. } => {
                 if self.sent.contains(&from) {
-                    self.is_refused |= result.is_err();
                     self.note_refusal(result.err());
                 }
                 self.sent.retain(|node| *node != from);

@@ -162,15 +162,17 @@ impl Layout {
         self.cover_beside(removed, lost, quorums, planted)
     }
 
-    /// Whether the budget covers members that lose their rows but keep their pieces (rule R3). Members that were removed
-    /// earlier do not count, although their chunks are still moving. The caller must have delivered its rows to the others.
+    /// Whether the budget covers members that lose their rows but keep their pieces (rule R3). Single copies of chunks do
+    /// not count, because no row lacks a copy for them, and their handover may wait for such a member.
     pub(crate) fn covers_rows(
         &self,
         lost: &BTreeSet<NodeId>,
         quorums: &QuorumsInUse,
         planted: Option<Planted>,
     ) -> bool {
-        self.cover_beside(0, lost, quorums, planted).is_some()
+        let moving = self.moving.filter(|moving| !moving.are_rows_whole);
+        let removed = moving.map_or(0, |moving| usize::from(moving.removed));
+        self.cover_beside(removed, lost, quorums, planted).is_some()
     }
 
     fn cover_beside(
@@ -347,8 +349,7 @@ impl Layout {
     /// Lowers the budget by `count` until all members have handed over their chunks.
     pub(super) fn count_as_removed(&mut self, count: usize) {
         if count > 0 {
-            let moving = self.moving.get_or_insert_default();
-            moving.removed = moving.removed.saturating_add(count as u8);
+            self.moving = Some(self.moving.unwrap_or_default().with_removed(count as u8));
         }
     }
 

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use crate::layout::rebalance::rebalance;
 use crate::layout::{
-    CodeChoice, CodeFacts, CodeMisfit, Layout, LayoutSettings, LayoutStamp, Member, MemberRole, MovingChunks, OldHomes,
+    CodeChoice, CodeFacts, CodeMisfit, Layout, LayoutSettings, LayoutStamp, Member, MemberRole, OldHomes,
     PLACE_NAME_BYTES_MAX, WitnessMisfit,
 };
 use crate::types::erasure::Code;
@@ -237,8 +237,9 @@ impl Layout {
         let mut next = self.successor();
         // Empty slots still count as losses, as a newcomer lacks its fragments until the chunks have moved (rule E8).
         let empty_slots = self.codes_in_use().map(|code| self.empty_slots_count(code) as u8);
-        let removed = empty_slots.fold(self.moving.unwrap_or_default().removed, u8::max);
-        (next.old, next.moving) = (None, Some(MovingChunks { removed }));
+        let moving = self.moving.unwrap_or_default();
+        let uncounted = empty_slots.max().unwrap_or(0).saturating_sub(moving.removed);
+        (next.old, next.moving) = (None, Some(moving.with_removed(uncounted)));
         for slots in next.codes.iter_mut().flat_map(|codes| codes.slots.values_mut()) {
             slots.follow(self.new_lists());
         }
@@ -285,9 +286,7 @@ impl Layout {
     fn forget_gone(&mut self, before: &Self) {
         self.forget(&self.with_role(MemberRole::Gone));
         let lost = before.chunk_holders().filter(|node| self.role(*node).is_none()).count();
-        self.moving = self.moving.map(|moving| MovingChunks {
-            removed: moving.removed.saturating_add(lost as u8),
-        });
+        self.moving = self.moving.map(|moving| moving.with_removed(lost as u8));
     }
 
     /// Drops the given members from the layout, unless they are old homes.

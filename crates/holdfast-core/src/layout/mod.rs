@@ -181,6 +181,17 @@ pub struct Layout {
 struct MovingChunks {
     /// Dead members that were removed since all chunks were last on their homes, plus any raise of W (rule T1).
     removed: u8,
+    /// `removed` is positive, and counts only returns of uncovered members, which have missed no rows (rule W3).
+    are_rows_whole: bool,
+}
+
+impl MovingChunks {
+    const fn with_removed(self, count: u8) -> Self {
+        Self {
+            removed: self.removed.saturating_add(count),
+            are_rows_whole: self.are_rows_whole && count == 0,
+        }
+    }
 }
 
 /// The serving members and the lists of the last settled layout.

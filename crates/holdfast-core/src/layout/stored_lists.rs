@@ -23,6 +23,8 @@ const JOINT: u8 = 1;
 const MOVING_CHUNKS: u8 = 2;
 const MEMBERS_ARE_DISKS: u8 = 4;
 const THROTTLE_PER_MEMBER: u8 = 8;
+/// Flags moving chunks that lack a copy only because single copies were accepted. It needs format level 8.
+const ROWS_ARE_WHOLE: u8 = 16;
 /// Flags a joint layout that lists recalled members: drained ones that were added again. It needs format level 8.
 const LISTS_RECALLED: u8 = 128;
 /// Flags a layout with a default N (format level 7), so that older programs refuse it and do not misread that N.
@@ -49,6 +51,7 @@ impl Layout {
             + u8::from(!recalled.is_empty()) * LISTS_RECALLED
             + u8::from(self.lists_eras()) * LISTS_ERAS
             + u8::from(self.is_moving_chunks()) * MOVING_CHUNKS
+            + u8::from(self.moving.is_some_and(|moving| moving.are_rows_whole)) * ROWS_ARE_WHOLE
             + u8::from(self.names_default_n()) * NAMES_DEFAULT_N
             + u8::from(self.settings.members_are_disks) * MEMBERS_ARE_DISKS
             + u8::from(self.settings.is_throttle_per_member) * THROTTLE_PER_MEMBER);
@@ -94,14 +97,22 @@ impl Layout {
         self.settings.is_throttle_per_member = state & THROTTLE_PER_MEMBER != 0;
         let known = JOINT | MOVING_CHUNKS | MEMBERS_ARE_DISKS | THROTTLE_PER_MEMBER | NAMES_DEFAULT_N | LISTS_ERAS;
         let of_joint = if state & JOINT == 0 { 0 } else { LISTS_RECALLED };
-        if state & !(known | of_joint) != 0
+        let of_moving = if state & MOVING_CHUNKS == 0 { 0 } else { ROWS_ARE_WHOLE };
+        if state & !(known | of_joint | of_moving) != 0
             || (self.settings.is_throttle_per_member && !self.settings.members_are_disks)
         {
             let (what, tag) = ("state of a layout", state);
             return Err(DecodeError::BadTag { what, tag }.into());
         }
         if state & MOVING_CHUNKS != 0 {
-            self.moving = Some(MovingChunks { removed: from.u8()? });
+            let (removed, are_rows_whole) = (from.u8()?, state & ROWS_ARE_WHOLE != 0);
+            if are_rows_whole && removed == 0 {
+                return Err(DecodeError::NotCanonical { what: "moving chunks" }.into());
+            }
+            self.moving = Some(MovingChunks {
+                removed,
+                are_rows_whole,
+            });
         }
         if state & JOINT != 0 {
             let (gives_up, members) = (from.flag("giving up")?, read_members(from)?);

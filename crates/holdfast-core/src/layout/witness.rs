@@ -10,7 +10,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::layout::codes::CodeChoice;
-use crate::layout::{CodeFacts, DEFAULT_BUCKET, Layout, LayoutRefusal, Member, MemberRole, N_DEFAULT};
+use crate::layout::{CodeFacts, DEFAULT_BUCKET, Layout, LayoutRefusal, Member, MemberRole, MovingChunks, N_DEFAULT};
 use crate::types::ids::{BucketId, NodeId};
 
 /// How many copies a chunk has beside a witness. They lie on the members that precede it in the preference list.
@@ -128,7 +128,11 @@ impl Layout {
         (have_returned && !self.is_joint()).then(|| {
             let mut next = self.successor();
             next.uncovered.clear();
-            next.count_as_removed(1);
+            let moving = self.moving.unwrap_or_default();
+            next.moving = Some(MovingChunks {
+                are_rows_whole: moving.removed == 0 || moving.are_rows_whole,
+                ..moving.with_removed(1)
+            });
             next
         })
     }

@@ -216,10 +216,6 @@ impl CompareOp {
             self.pending.push((range, None));
             return Progress::Until(step.now().after_ms(PAUSE_MS));
         }
-        // The damage may hide rows that the peer lacks.
-        if what != ComparisonSubject::Chunks {
-            step.anti_entropy.lasting.note_undelivered();
-        }
         self.asked = (range, Fingerprint::UNKNOWN);
         self.ask(step)
     }
@@ -423,9 +419,6 @@ impl CompareOp {
         let are_rows_compared = !matches!(self.what(), Some(ComparisonSubject::Rows(_)));
         if are_rows_compared {
             step.anti_entropy.lasting.rows_compared(self.peer, self.begun_us);
-            if self.is_partial {
-                step.anti_entropy.lasting.note_undelivered();
-            }
             if step.disk_mut().compared(self.peer, self.begun_us, self.missing.take()) {
                 step.acceptor_mut().copy_all_from(self.peer);
             }

@@ -480,6 +480,29 @@ fn single_copies_spend_the_budget_until_the_handover_after_the_return() {
     }
 }
 
+/// A member with a damaged table waited for the end of that handover, which its damage prevented.
+#[test]
+fn single_copies_keep_no_member_from_setting_its_rows_aside() {
+    let layout = with_spares(&founded([1, 1]), &[NEW_SERVER]);
+    let accepted = edited(&layout, &[AcceptSingleCopies(vec![SECOND])]);
+    let returned = accepted.after_return(|_| true).expect("all are up");
+    assert_eq!(Layout::decode(&returned.encode()), Ok(returned.clone()));
+    let covers =
+        |layout: &Layout, lost: &[NodeId]| layout.covers_rows(&lost.iter().copied().collect(), &[(3, 2)].into(), None);
+    assert!(covers(&returned, &[SECOND]) && !covers(&returned, &[FIRST, SECOND]));
+    // A removed member may have held the second copy of a record.
+    let (old, new) = (SECOND, NEW_SERVER);
+    let change = LayoutChange {
+        edits: vec![Remove(old), Replace { old, new }],
+        gives_up: true,
+        ..LayoutChange::default()
+    };
+    let joint = returned
+        .changed(&change, &[(3, 2)].into())
+        .expect("the operator gives up");
+    assert!(!covers(&joint.settled(), &[FIRST]));
+}
+
 #[test]
 fn an_uncovered_server_that_is_replaced_is_uncovered_no_more() {
     let layout = with_spares(&founded([1, 1]), &[NEW_SERVER]);

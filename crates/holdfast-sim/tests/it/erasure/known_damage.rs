@@ -12,7 +12,7 @@ use holdfast_core::types::erasure::{Piece, PieceId};
 use holdfast_core::types::ids::{BucketId, SYSTEM_BUCKET};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::old_copy::KeptData;
-use holdfast_core::types::place::{Place, after_key, after_prefix};
+use holdfast_core::types::place::{Place, after_key};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::effect::Notice;
@@ -34,7 +34,7 @@ use crate::one_key::{
     value, write_chunk,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, must_hold, node_at, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, must_hold, node_at, settings};
 
 fn rot(cluster: &mut SmallCluster, at: usize) {
     let id = PieceId {
@@ -400,69 +400,22 @@ fn two_damaged_tables_heal_within_a_budget_of_two() {
     assert!(survives(&cluster, 2));
 }
 
-/// A settled layout whose handover makes no progress. After a removal, the first member holds the last copy of a chunk
-/// and of the record `last`, as if its second copy had been a hint on the removed member. Its delivery is delayed.
-fn with_last_copies() -> (SmallCluster, [usize; 3]) {
-    let (mut cluster, [a, b, c]) = copied::<3>(None);
+/// The removed member may have held the second copy of a record, as a hint.
+#[test]
+fn a_damaged_table_stays_until_the_chunks_of_a_removed_member_have_moved() {
+    let (mut cluster, [a, _, c]) = copied::<3>(None);
     write(&mut cluster, a);
     commit(&mut cluster, a);
     cluster.add_spare();
     cluster.loses = |_, _, message| matches!(message, Message::Piece { .. } | Message::WriteChunk { .. });
-    erase(&mut cluster, b);
     destroy(&mut cluster, c);
     let replacement = edits(&[Remove(node_at(c)), replace(c, 3)]);
     cluster.change(a, replacement).expect("chosen");
     wait_for_layout(&mut cluster, a, |layout| !layout.is_joint());
-    for (id, name) in [(2, "last"), (3, "damaged")] {
-        must_put(
-            &mut cluster,
-            id,
-            a,
-            Put {
-                key: key(name),
-                ..value("body")
-            },
-        );
-    }
-    cluster.delay(move |from, _, message| match message {
-        Message::Write(_) => from == a,
-        _ => from != a && matches!(message, Message::Compare { .. }),
-    });
-    for at in [b, 3] {
-        let mut batch = Batch::default();
-        batch.remove(Space::Rows, place("last").row_key());
-        cluster.nodes[at].1.write(batch);
-        cluster.restart(at);
-    }
-    (cluster, [a, b, 3])
-}
-
-/// The member waited for the end of a handover, which its damage can prevent.
-#[test]
-fn a_table_goes_aside_during_the_handover_after_a_removal_once_all_records_are_delivered() {
-    let (mut cluster, homes @ [a, b, _]) = with_last_copies();
-    let row = place("damaged").row_key();
-    cluster.nodes[a]
-        .1
-        .corrupt_block(Space::Bodies, row.clone()..after_prefix(row));
-    cluster.repair(a);
-    assert!(!asks_to_set_rows_aside(&mut cluster));
-    cluster.end_delays();
-    assert!(asks_to_set_rows_aside(&mut cluster) && cluster.nodes[a].0.layout().is_moving_chunks());
-    set_rows_aside(&mut cluster, a);
-    cluster.loses = |_, _, _| false;
-    assert!(happens(&mut cluster, 20 * MINUTE_MS, |cluster| disks_to_lose(
-        cluster, b
-    ) == 1));
-    assert!((homes.iter()).all(|at| pieces(&cluster, *at) == [Piece::Copy] && stored(&cluster, *at, "last").is_some()));
-}
-
-#[test]
-fn a_table_that_hides_records_stays_during_the_handover_after_a_removal() {
-    let (mut cluster, [a, ..]) = with_last_copies();
     damage_table(&mut cluster, a);
-    cluster.end_delays();
-    assert!(!asks_to_set_rows_aside(&mut cluster) && cluster.nodes[a].0.disk_health().damage.is_lasting);
+    assert!(!asks_to_set_rows_aside(&mut cluster));
+    cluster.loses = |_, _, _| false;
+    assert!(asks_to_set_rows_aside(&mut cluster) && is_at_rest(cluster.nodes[a].0.layout()));
 }
 
 /// The member waited for the end of its refill, which the damage prevented.
