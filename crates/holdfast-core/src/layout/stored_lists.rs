@@ -51,7 +51,7 @@ impl Layout {
             + u8::from(!recalled.is_empty()) * LISTS_RECALLED
             + u8::from(self.lists_eras()) * LISTS_ERAS
             + u8::from(self.is_moving_chunks()) * MOVING_CHUNKS
-            + u8::from(self.moving.is_some_and(|moving| moving.are_rows_whole)) * ROWS_ARE_WHOLE
+            + u8::from(self.follows_single_copies()) * ROWS_ARE_WHOLE
             + u8::from(self.names_default_n()) * NAMES_DEFAULT_N
             + u8::from(self.settings.members_are_disks) * MEMBERS_ARE_DISKS
             + u8::from(self.settings.is_throttle_per_member) * THROTTLE_PER_MEMBER);

@@ -120,6 +120,11 @@ impl Layout {
         Ok(())
     }
 
+    /// Whether chunks are moving that lack a copy only because single copies were accepted.
+    pub(crate) fn follows_single_copies(&self) -> bool {
+        self.moving.is_some_and(|moving| moving.are_rows_whole)
+    }
+
     /// The next layout once all uncovered members have returned. Chunks get two copies again, and the budget stays
     /// spent until a handover has made the missing ones.
     #[must_use]

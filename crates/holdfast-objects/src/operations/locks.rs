@@ -62,7 +62,9 @@ impl ObjectRef<'_> {
             return Ok(());
         }
         let requested: Lock = Attributes::new(headers).get();
-        let lock = requested.or_default(self.bucket.versions.default_retention, unix_ms());
+        // The later time counts, so that a wrong clock cannot shorten the retention (rule S4).
+        let now_ms = unix_ms().max(self.backend.agreed_ms());
+        let lock = requested.or_default(self.bucket.versions.default_retention, now_ms);
         if lock == Lock::default() {
             return Ok(());
         }

@@ -175,6 +175,7 @@ impl World {
             && self.members[spare].is_up()
             && !self.members[spare].is_paused(self.now_us)
         {
+            self.swapped_in = Some(spare);
             self.feed(monitor, spare, Input::Duty(DiskDuty::Replace(dead)));
         }
     }

@@ -144,11 +144,7 @@ impl World {
             }
             ClusterEvent::RegisterDamaged { .. } => monitor.coverage.note(Situation::RegistersDamaged),
             ClusterEvent::AutopilotRemoves { member: dead } => {
-                let based_on = self.node_of(member).map(|node| node.layout().stamp());
-                self.members[member].proposed_removal = based_on.map(|stamp| (stamp, self.members[member].incarnation));
-                for of in self.members.iter_mut().filter(|of| of.id == dead) {
-                    of.removal_based_on = of.removal_based_on.max(based_on);
-                }
+                self.note_proposed_removal(member, dead);
             }
             ClusterEvent::Rejoined => monitor.coverage.note(Situation::Rejoins),
             ClusterEvent::GateHeld { .. } => monitor.coverage.note(Situation::BarriersHeld),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_core::layout::{Layout, LayoutStamp, MemberRole};
 use holdfast_core::node::HandoverStage;
-use holdfast_core::types::ids::{ChunkId, Partition};
+use holdfast_core::types::ids::{ChunkId, NodeId, Partition};
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
@@ -136,8 +136,24 @@ impl World {
         }
     }
 
+    pub(super) fn note_proposed_removal(&mut self, proposer: usize, dead: NodeId) {
+        let based_on = self.node_of(proposer).map(|node| node.layout().stamp());
+        let of = &mut self.members[proposer];
+        of.proposed_removal = based_on.map(|stamp| (stamp, of.incarnation));
+        for of in self.members.iter_mut().filter(|of| of.id == dead) {
+            of.removal_based_on = of.removal_based_on.max(based_on);
+        }
+    }
+
     fn note_vote(&mut self, from: usize, message: &Message) {
         let until_us = match message {
+            // A swapped disk announces the replacement of its predecessor by no event.
+            Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Prepare(_)) => {
+                if self.swapped_in == Some(from) && self.layout.role(self.ids[from]) == Some(MemberRole::Spare) {
+                    self.note_proposed_removal(from, self.ids[self.victim()]);
+                }
+                return;
+            }
             Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Accept(..)) => u64::MAX,
             Message::LayoutReply {
                 result: Ok(LayoutReply::Vote(_)),

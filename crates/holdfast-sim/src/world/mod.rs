@@ -158,6 +158,8 @@ pub struct World {
     undecided_in: Option<LayoutStamp>,
     /// The newest layout whose successor a member may accept or have accepted, and until when.
     voting_until: Option<(LayoutStamp, u64)>,
+    /// The spare that was last told to replace the victim's failed disk.
+    swapped_in: Option<usize>,
     /// When the safety phase began.
     faults_from_us: Option<u64>,
     queue: EventQueue<Event>,
@@ -269,6 +271,7 @@ impl World {
             recovery: None,
             undecided_in: None,
             voting_until: None,
+            swapped_in: None,
             loss_rng: Rng::new(plan.seed, Stream::Losses),
             witness_rng: Rng::numbered(plan.seed, Stream::Witness, 1),
             events: 0,

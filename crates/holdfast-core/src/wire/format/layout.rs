@@ -73,7 +73,10 @@ impl Layout {
     /// The format level that every member needs for this layout (rule L8).
     #[must_use]
     pub fn format_level(&self) -> u16 {
-        if self.recalled().next().is_some() || self.settings().zones != ZoneSettings::default() || self.names_witness()
+        if self.recalled().next().is_some()
+            || self.settings().zones != ZoneSettings::default()
+            || self.names_witness()
+            || self.follows_single_copies()
         {
             LEVEL_OF_0_5
         } else if self.names_default_n() || self.lists_eras() {
