@@ -29,7 +29,15 @@ impl DueReport {
         let is_unknown = |sibling: &Sibling| !sibling.is_covered_by(own) && !sibling.is_covered_by(sent);
         let covers_attempts = own.lives().count() < own.len();
         let has_more = !own.includes(held.context()) && !sent.includes(held.context());
-        let is_due = held.siblings().iter().any(is_unknown) || covers_attempts && has_more;
+        // An imported copy replaces an older one in the merge (rule M2), so a repeated delivery finds nothing to report.
+        let mut after = held.clone();
+        after.merge(&write.copy.record);
+        let stays = |sibling: &Sibling| !sibling.dot.is_imported() || after.find(sibling.dot).is_some();
+        let has_unknown = held
+            .siblings()
+            .iter()
+            .any(|sibling| is_unknown(sibling) && stays(sibling));
+        let is_due = has_unknown || covers_attempts && has_more;
         let mut merged = held.context().clone();
         merged.merge(sent);
         // A put that a later round has replaced must not rise again (rule C4).
