@@ -128,7 +128,11 @@ impl ObjectRef<'_> {
         let same = bucket.filter(|bucket| bucket.settings.id == self.bucket.settings.id);
         let bucket = same.ok_or(WriteError { state, fault })?;
         // Do not retry if a failback has made the bucket a replica meanwhile (rule M14). The client's retry learns why.
-        if bucket.settings.import == ImportState::Replica {
+        let is_demoted = bucket.settings.import == ImportState::Replica;
+        // Nor if a home may have stored the first attempt as another version, or one answered put would have two (rule V4).
+        let may_be_stored_twice = state == StateChange::Unknown
+            && bucket.settings.versioning.is_enabled() != self.bucket.settings.versioning.is_enabled();
+        if is_demoted || may_be_stored_twice {
             return Err(refusal.clone().into());
         }
         Ok(bucket)

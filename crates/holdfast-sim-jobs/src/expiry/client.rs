@@ -105,7 +105,6 @@ impl KeyClient {
         );
         let put = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
-            let began_as_null = matches!(bucket.settings.versioning, Versioning::Off | Versioning::Suspended);
             let headers = vec![(Tags::HEADER.to_owned(), tags(tag).encode())];
             objects::put(
                 ObjectRef::new(&backend, &bucket, &key),
@@ -114,10 +113,9 @@ impl KeyClient {
                 WriteOptions::default(),
             )
             .await
-            .map(|committed| (committed.outcome, began_as_null))
         });
-        let (outcome, began_as_null) = match put.await {
-            Ok(Ok(done)) => done,
+        let outcome = match put.await {
+            Ok(Ok(committed)) => committed.outcome,
             Ok(Err(error)) if objects::changed_nothing(&error) => return,
             Err(Disconnect::Refused) => return,
             unknown => {
@@ -146,11 +144,6 @@ impl KeyClient {
         history.is_ordered &= history.versions.last().is_none_or(follows);
         // A later null version would replace this one, and with it the date from which the older versions age.
         history.is_ordered &= !version.id.is_null() || history.versions.iter().all(|old| old.id.is_null());
-        // Versioning was enabled during this put, whose first attempt may have replaced the null version (rule V4).
-        if began_as_null && !version.id.is_null() {
-            history.is_ordered = false;
-            history.versions.retain(|old| !old.id.is_null());
-        }
         history.versions.retain(|old| old.id != version.id);
         history.versions.push(version);
     }
