@@ -193,3 +193,38 @@ fn check_size(sibling: &Sibling, change: &Change) -> BackendResult<()> {
     object_headers::sort_and_check(headers)?;
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use holdfast_core::types::bucket::Versioning;
+    use holdfast_node::cluster::CreateBucket;
+
+    use super::*;
+    use crate::backend::BackendConfig;
+    use crate::features::new_backend;
+    use crate::server::MemoryNode;
+
+    /// One answered put was both the null version and a new one.
+    #[tokio::test(start_paused = true)]
+    async fn a_write_that_may_be_stored_is_not_committed_again_as_another_version() {
+        let backend = new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default());
+        let enabled = CreateBucket {
+            versioning: Versioning::Enabled,
+            ..CreateBucket::default()
+        };
+        let created = backend.client.create_bucket("photos", enabled).await.unwrap();
+        let mut outdated = Bucket::clone(&created.bucket);
+        for (versioning, state, is_repeated) in [
+            (Versioning::Off, StateChange::Unknown, false),
+            (Versioning::Suspended, StateChange::Unknown, false),
+            (Versioning::Off, StateChange::Unchanged, true),
+            (Versioning::Enabled, StateChange::Unknown, true),
+        ] {
+            outdated.settings.versioning = versioning;
+            let fault = WriteFault::SettingsChanged;
+            let object = ObjectRef::unchecked(&backend, &outdated, "key");
+            let changed = object.changed_bucket(&WriteError { state, fault }).await;
+            assert_eq!(changed.is_ok(), is_repeated, "{versioning:?}, {state:?}");
+        }
+    }
+}
