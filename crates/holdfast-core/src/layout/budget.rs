@@ -162,8 +162,8 @@ impl Layout {
         self.cover_beside(removed, lost, quorums, planted)
     }
 
-    /// Whether the budget covers members that lose their rows but keep their pieces (rule R3). Single copies of chunks do
-    /// not count, because no row lacks a copy for them, and their handover may wait for such a member.
+    /// Whether the budget covers members that discard their rows but keep their pieces (rule R3). Accepted single copies
+    /// (rule W3) affect no rows, and are ignored. Otherwise a damaged member and the handover would deadlock.
     pub(crate) fn covers_rows(
         &self,
         lost: &BTreeSet<NodeId>,

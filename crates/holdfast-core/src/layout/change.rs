@@ -264,7 +264,7 @@ impl Layout {
         })
     }
 
-    /// The members that a successor removes, unlike those that leave it after their handover.
+    /// The members that the layout `next` removes. Drained members that leave after their handover do not count.
     pub(crate) fn removed_by<'a>(&'a self, next: &'a Self) -> impl Iterator<Item = NodeId> + 'a {
         let removed_count = |layout: &Self| layout.moving.unwrap_or_default().removed;
         let counts_more = removed_count(next) > removed_count(self);

@@ -181,7 +181,8 @@ pub struct Layout {
 struct MovingChunks {
     /// Dead members that were removed since all chunks were last on their homes, plus any raise of W (rule T1).
     removed: u8,
-    /// `removed` is positive, and counts only returns of uncovered members, which have missed no rows (rule W3).
+    /// `removed` is above zero only because an operator accepted single copies of chunks while a server was away (rule W3).
+    /// Rows kept their write quorum meanwhile.
     are_rows_whole: bool,
 }
 

@@ -23,7 +23,7 @@ const JOINT: u8 = 1;
 const MOVING_CHUNKS: u8 = 2;
 const MEMBERS_ARE_DISKS: u8 = 4;
 const THROTTLE_PER_MEMBER: u8 = 8;
-/// Flags moving chunks that lack a copy only because single copies were accepted. It needs format level 8.
+/// Encodes `MovingChunks::are_rows_whole`. This flag needs format level 8.
 const ROWS_ARE_WHOLE: u8 = 16;
 /// Flags a joint layout that lists recalled members: drained ones that were added again. It needs format level 8.
 const LISTS_RECALLED: u8 = 128;

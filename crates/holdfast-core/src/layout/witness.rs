@@ -120,7 +120,7 @@ impl Layout {
         Ok(())
     }
 
-    /// Whether chunks are moving that lack a copy only because single copies were accepted.
+    /// Whether the running handover lowers the failure budget only because an operator accepted single copies of chunks.
     pub(crate) fn follows_single_copies(&self) -> bool {
         self.moving.is_some_and(|moving| moving.are_rows_whole)
     }

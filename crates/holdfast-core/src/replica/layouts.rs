@@ -48,7 +48,7 @@ pub(crate) struct LayoutState {
     /// Homes may have changed since the last handover ended. So chunks of any partition may be misplaced.
     have_homes_changed: bool,
     restarts: u64,
-    /// The handover has skipped a damaged copy since the last repair of one.
+    /// Set when the handover skips a damaged copy of a chunk, and cleared when a repair restarts the handover.
     has_skipped: bool,
     /// When the throttle for moves admits the next incoming chunk, in monotonic microseconds.
     next_turn_us: u64,
@@ -100,7 +100,7 @@ impl LayoutState {
         self.vote.accepted.is_some()
     }
 
-    /// The next layouts that this node has accepted, or is storing.
+    /// The layouts that this node may adopt soon: the proposal that it has accepted, and a chosen layout that awaits its sync.
     pub(crate) fn next_layouts(&self) -> impl Iterator<Item = &Arc<Layout>> {
         let accepted = self.vote.accepted.iter().map(|(_, layout)| layout);
         accepted.chain(self.incoming.iter().map(|(layout, _)| layout))
@@ -224,7 +224,8 @@ impl Layouts<'_> {
         self.state.handover = stage;
         if stage == HandoverStage::Done {
             self.state.have_homes_changed = false;
-            // A crash may hide the repair of a skipped copy, so the next process must repeat the handover.
+            // Do not persist the end of a handover that skipped a damaged copy. After a crash the node cannot tell whether
+            // that copy was repaired, so it must repeat the handover.
             if !self.owes_skipped_copy() {
                 self.write_meta(HANDED_OVER_KEY, &self.layout().stamp());
             }
@@ -243,7 +244,7 @@ impl Layouts<'_> {
         self.state.has_skipped = true;
     }
 
-    /// Whether a change is under way whose new homes may lack a copy that the handover has skipped.
+    /// Whether the handover has skipped a damaged copy, and the layout change is still running.
     fn owes_skipped_copy(&self) -> bool {
         self.state.has_skipped && (self.layout().is_joint() || self.layout().is_moving_chunks())
     }

@@ -129,7 +129,8 @@ impl ObjectRef<'_> {
         let bucket = same.ok_or(WriteError { state, fault })?;
         // Do not retry if a failback has made the bucket a replica meanwhile (rule M14). The client's retry learns why.
         let is_demoted = bucket.settings.import == ImportState::Replica;
-        // Nor if a home may have stored the first attempt as another version, or one answered put would have two (rule V4).
+        // Do not retry either if a home may hold the first attempt under the old versioning setting. The put would then
+        // exist both as the null version and under a version id (rule V4).
         let may_be_stored_twice = state == StateChange::Unknown
             && bucket.settings.versioning.is_enabled() != self.bucket.settings.versioning.is_enabled();
         if is_demoted || may_be_stored_twice {

@@ -18,7 +18,7 @@ use crate::rng::{Rng, Stream};
 const PAUSE_US: (u64, u64) = (20_000_000, 78_000_000);
 /// The second pause begins once bodies count as new, and is longer than the wait of garbage and a gate.
 const LAST_PAUSE_US: (u64, u64) = (170_000_000, 235_000_000);
-/// In half of the seeds, the operator changes the layout only for this long after the faults begin.
+/// In half of the seeds with `LongAbsence`, the operator stops changing the layout this long after the faults begin.
 pub(super) const EARLY_CHANGES_US: u64 = 45_000_000;
 /// A stand-in is cut off for this long before the second pause.
 const STAND_IN_CUT_US: u64 = 12_000_000;

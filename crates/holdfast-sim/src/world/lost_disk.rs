@@ -87,7 +87,7 @@ impl World {
         copies: Option<&DurableCopies>,
         restart_after_us: u64,
     ) {
-        // These votes survive the end of the process, but not that of its disk.
+        // Drop the unsynced Paxos votes first. `kill` would count them as durable, although their disk is replaced.
         self.members[member].disk.unsynced_votes.clear();
         self.kill(monitor, member, false, restart_after_us);
         monitor.truth.copies[member].replaced(copies);

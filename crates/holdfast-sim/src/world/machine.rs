@@ -50,7 +50,7 @@ pub struct SimulatedMachine {
     pub failed_run: Option<u64>,
     /// The newest layout from which the operator or the autopilot has asked to remove it.
     pub removal_based_on: Option<LayoutStamp>,
-    /// The newest layout in which it has proposed a removal by itself, and the incarnation that did.
+    /// The layout in which this node last proposed an automatic removal, and its incarnation then. A restart forgets a proposal.
     pub proposed_removal: Option<(LayoutStamp, u32)>,
     /// A layout has removed it while it was dead.
     pub was_removed: bool,

@@ -147,7 +147,7 @@ impl World {
 
     fn note_vote(&mut self, from: usize, message: &Message) {
         let until_us = match message {
-            // A swapped disk announces the replacement of its predecessor by no event.
+            // A swapped-in spare emits no event when it proposes to remove the failed disk, so its prepare request counts instead.
             Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Prepare(_)) => {
                 if self.swapped_in == Some(from) && self.layout.role(self.ids[from]) == Some(MemberRole::Spare) {
                     self.note_proposed_removal(from, self.ids[self.victim()]);

@@ -158,7 +158,7 @@ pub struct World {
     undecided_in: Option<LayoutStamp>,
     /// The newest layout whose successor a member may accept or have accepted, and until when.
     voting_until: Option<(LayoutStamp, u64)>,
-    /// The spare that was last told to replace the victim's failed disk.
+    /// The spare that last received `DiskDuty::Replace` for the failed disk.
     swapped_in: Option<usize>,
     /// When the safety phase began.
     faults_from_us: Option<u64>,

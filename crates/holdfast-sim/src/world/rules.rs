@@ -140,7 +140,8 @@ impl World {
         }
     }
 
-    /// The next process numbers its writes anew, so votes count now if they have survived, or never.
+    /// Counts the Paxos votes that have survived a process as synced, and drops the rest. Write sequence numbers restart
+    /// with the next process, so its syncs cannot be matched with these votes.
     pub(super) fn note_surviving_votes(&mut self, member: usize, last_kept: WriteSeq) {
         self.note_synced_votes(member, last_kept);
         self.members[member].disk.unsynced_votes.clear();

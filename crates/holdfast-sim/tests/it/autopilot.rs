@@ -53,13 +53,14 @@ fn a_checker_notices_a_goodbye_after_a_failure() {
     must_be_caught(Planted::GoodbyeAfterFailure);
 }
 
-/// A member returned during the vote on its removal. The budget counted it, so a second loss needed `--give-up`.
+/// Regression: the failure budget counted a member as healthy if it returned during the vote on its removal. A disk
+/// failure within that budget then needed `--give-up`.
 #[test]
 fn a_member_that_returns_during_the_vote_on_its_removal_counts_as_lost() {
-    let is_promise: fn(usize, usize, &Message) -> bool =
+    let is_prepare: fn(usize, usize, &Message) -> bool =
         |_, _, message| matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Prepare(_)));
     let is_acceptance: fn(usize, usize, &Message) -> bool = |_, _, message| matches!(message, Message::LayoutReply { result: Ok(LayoutReply::Vote(vote)), .. } if vote.accepted.is_some());
-    for (is_delayed, informed_min) in [(is_promise, 1), (is_acceptance, 2)] {
+    for (is_delayed, informed_min) in [(is_prepare, 1), (is_acceptance, 2)] {
         let mut cluster = cluster(3, 1, None);
         cluster.change(0, wait_minutes(1)).expect("chosen");
         for (node, _) in &mut cluster.nodes {

@@ -464,7 +464,7 @@ fn the_repair_of_a_skipped_copy_restarts_the_handover() {
     }
 }
 
-/// A power cut just after the repair's write leaves an intact copy, and no trace of its repair.
+/// A restarted node cannot tell whether a copy that its handover skipped was repaired just before the power cut.
 #[test]
 fn a_handover_that_skipped_a_copy_repeats_after_a_power_cut() {
     let (mut cluster, _) = with_a_skipped_copy();

@@ -41,7 +41,7 @@ impl MoveMeter {
         };
         let counts = [left, stats.rows_moved, stats.bytes_moved];
         self.most_left.take_if(|(most, _)| *most < left);
-        // A handover that has ended may restart with the same counts.
+        // Reset the idle timer when the handover ends, because a restarted one may report the same progress counters.
         self.unchanged.take_if(|(known, _)| is_done || *known != counts);
         let (total, began) = *self.most_left.get_or_insert((left, now));
         let idle_s = if is_done {

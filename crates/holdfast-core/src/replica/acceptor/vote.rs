@@ -206,7 +206,8 @@ impl Acceptor<'_> {
         };
         let receipts = self.read_receipts(place, requests)?;
         let shown = versions.map(|question| self.rows.show_versions(&versions_read(round, question)));
-        // Outdated readings of other clocks can move the corrected time ahead, which must end no retention (rule V8).
+        // Stale readings of other members' clocks can put the corrected time (rule S4) into the future. Report the earlier
+        // of the corrected and the local time, so that no retention expires early (rule V8).
         let wall_ms = self.now().wall_ms.min(self.io().clock.wall_ms);
         let versions = shown.transpose()?.flatten().map(|shown| (wall_ms, shown));
 

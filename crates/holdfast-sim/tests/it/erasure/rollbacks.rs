@@ -189,7 +189,8 @@ fn two_wiped_disks_give_up_without_a_restart() {
     assert_eq!(read(&mut cluster, a, 3), ["kept"]);
 }
 
-/// Returns a cluster and its member whose old copy has brought back the only piece of a deleted object.
+/// Rolls one member back to a snapshot that holds a piece of an object which was deleted and collected since.
+/// Returns the cluster and that member's index.
 fn with_a_revived_piece(is_rotten: bool) -> (SmallCluster, usize) {
     let (mut cluster, [a, ..]) = coded::<2, 1, 3>(None);
     let write = WriteChunk {
