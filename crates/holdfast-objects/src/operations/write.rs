@@ -51,7 +51,7 @@ impl ObjectRef<'_> {
             Err(OperationError::Write(refusal)) if refusal.fault == WriteFault::SettingsChanged => {
                 // The box keeps the second attempt from enlarging the future of every write.
                 Box::pin(async {
-                    let bucket = &self.changed_bucket(&refusal).await?;
+                    let bucket = &self.changed_bucket(&refusal, Some(&value)).await?;
                     if refusal.state == StateChange::Unknown
                         && began.is_some_and(|began| began.elapsed() > RECOMMIT_WITHIN)
                     {
@@ -120,7 +120,12 @@ impl ObjectRef<'_> {
     }
 
     /// Reads the bucket from a majority, after a home has refused a write because of outdated bucket settings.
-    pub(super) async fn changed_bucket(self, refusal: &WriteError) -> BackendResult<Arc<Bucket>> {
+    /// The completion of an upload has no `value`.
+    pub(super) async fn changed_bucket(
+        self,
+        refusal: &WriteError,
+        value: Option<&PutValue>,
+    ) -> BackendResult<Arc<Bucket>> {
         let Ok(bucket) = self.backend.client.read_bucket(&self.bucket.name).await else {
             return Err(refusal.clone().into());
         };
@@ -129,10 +134,9 @@ impl ObjectRef<'_> {
         let bucket = same.ok_or(WriteError { state, fault })?;
         // Do not retry if a failback has made the bucket a replica meanwhile (rule M14). The client's retry learns why.
         let is_demoted = bucket.settings.import == ImportState::Replica;
-        // Do not retry either if a home may hold the first attempt under the old versioning setting. The put would then
-        // exist both as the null version and under a version id (rule V4).
-        let may_be_stored_twice = state == StateChange::Unknown
-            && bucket.settings.versioning.is_enabled() != self.bucket.settings.versioning.is_enabled();
+        // Do not retry either if a home may hold the first attempt under another version id. One answered write would
+        // then have two versions (rule V4).
+        let may_be_stored_twice = state == StateChange::Unknown && may_change_version_id(value, self.bucket, &bucket);
         if is_demoted || may_be_stored_twice {
             return Err(refusal.clone().into());
         }
@@ -169,6 +173,17 @@ impl ObjectRef<'_> {
     }
 }
 
+/// Whether a write may get another version id under the new settings of its bucket.
+fn may_change_version_id(value: Option<&PutValue>, old: &Bucket, new: &Bucket) -> bool {
+    match value {
+        // These name their version.
+        Some(PutValue::Removal { .. } | PutValue::Amendment(_)) => false,
+        // The id of a put is a hash that covers its lock.
+        Some(PutValue::Object { .. }) if old.versions.default_retention != new.versions.default_retention => true,
+        _ => old.settings.versioning.is_enabled() != new.settings.versioning.is_enabled(),
+    }
+}
+
 /// Marks the outcome of a write's second attempt as unknown if the first attempt may still take effect.
 pub(super) fn after_refusal(refusal: &WriteError, mut error: OperationError) -> OperationError {
     if let OperationError::Write(second) = &mut error
@@ -197,7 +212,10 @@ fn check_size(sibling: &Sibling, change: &Change) -> BackendResult<()> {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_core::types::bucket::Versioning;
+    use bytes::Bytes;
+    use holdfast_core::types::bucket::Versioning::{Enabled, Off, Suspended};
+    use holdfast_core::types::lock::{DefaultRetention, RetentionMode, RetentionPeriod};
+    use holdfast_core::wire::request::StateChange::{Unchanged, Unknown};
     use holdfast_node::cluster::CreateBucket;
 
     use super::*;
@@ -205,27 +223,53 @@ mod tests {
     use crate::features::new_backend;
     use crate::server::MemoryNode;
 
-    /// One answered put was both the null version and a new one.
+    /// One answered put was both the null version and a new one, or had one version for each default retention.
     #[tokio::test(start_paused = true)]
     async fn a_write_that_may_be_stored_is_not_committed_again_as_another_version() {
         let backend = new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default());
         let enabled = CreateBucket {
-            versioning: Versioning::Enabled,
+            versioning: Enabled,
             ..CreateBucket::default()
         };
         let created = backend.client.create_bucket("photos", enabled).await.unwrap();
         let mut outdated = Bucket::clone(&created.bucket);
-        for (versioning, state, is_repeated) in [
-            (Versioning::Off, StateChange::Unknown, false),
-            (Versioning::Suspended, StateChange::Unknown, false),
-            (Versioning::Off, StateChange::Unchanged, true),
-            (Versioning::Enabled, StateChange::Unknown, true),
+        let put = PutValue::Object {
+            etag: "e".into(),
+            headers: Vec::new(),
+            body: StoredBody::Inline(Bytes::new()),
+        };
+        let removal = PutValue::Removal {
+            version: VersionId::NULL,
+            bypasses_governance: false,
+            by_import: false,
+        };
+        let retention = Some(DefaultRetention {
+            mode: RetentionMode::Compliance,
+            period: RetentionPeriod::Days(1),
+        });
+        let completion = None;
+        for (value, versioning, default_retention, state, is_repeated) in [
+            (Some(&put), Off, None, Unknown, false),
+            (Some(&put), Suspended, None, Unknown, false),
+            (Some(&put), Off, None, Unchanged, true),
+            (Some(&put), Enabled, None, Unknown, true),
+            (Some(&put), Enabled, retention, Unknown, false),
+            (Some(&put), Enabled, retention, Unchanged, true),
+            (Some(&PutValue::Deletion), Off, None, Unknown, false),
+            (Some(&removal), Off, None, Unknown, true),
+            (completion, Off, None, Unknown, false),
+            (completion, Enabled, retention, Unknown, true),
         ] {
             outdated.settings.versioning = versioning;
+            outdated.versions.default_retention = default_retention;
             let fault = WriteFault::SettingsChanged;
             let object = ObjectRef::unchecked(&backend, &outdated, "key");
-            let changed = object.changed_bucket(&WriteError { state, fault }).await;
-            assert_eq!(changed.is_ok(), is_repeated, "{versioning:?}, {state:?}");
+            let changed = object.changed_bucket(&WriteError { state, fault }, value).await;
+            assert_eq!(
+                changed.is_ok(),
+                is_repeated,
+                "{value:?}, {versioning:?}, {default_retention:?}, {state:?}"
+            );
         }
     }
 }

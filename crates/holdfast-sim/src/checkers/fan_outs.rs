@@ -32,7 +32,7 @@ impl DueReport {
         // An imported copy replaces an older one in the merge (rule M2), so a repeated delivery finds nothing to report.
         let (is_import, mut after) = (own.highest_dot().is_imported(), held.clone());
         after.merge(&write.copy.record);
-        let stays = |sibling: &Sibling| !is_import || after.find(sibling.dot).is_some();
+        let stays = |sibling: &Sibling| !(is_import && sibling.dot.is_imported()) || after.find(sibling.dot).is_some();
         let has_unknown = held
             .siblings()
             .iter()

@@ -171,7 +171,7 @@ impl ObjectRef<'_> {
         let sample = samples.begin();
         let outcome = match self.complete_once(id, step.clone()).await {
             Err(OperationError::Write(refusal)) if refusal.fault == WriteFault::SettingsChanged => {
-                let bucket = &self.changed_bucket(&refusal).await?;
+                let bucket = &self.changed_bucket(&refusal, None).await?;
                 let written = ObjectRef { bucket, ..self }.complete_once(id, step).await;
                 written.map_err(|error| after_refusal(&refusal, error))?
             }
