@@ -182,7 +182,7 @@ struct MovingChunks {
     /// Dead members that were removed since all chunks were last on their homes, plus any raise of W (rule T1).
     removed: u8,
     /// `removed` is above zero only because an operator accepted single copies of chunks while a server was away (rule W3).
-    /// Rows kept their write quorum meanwhile.
+    /// Records were still written to a full quorum during that absence, so only chunks lack a copy.
     are_rows_whole: bool,
 }
 

@@ -120,7 +120,7 @@ impl ObjectRef<'_> {
     }
 
     /// Reads the bucket from a majority, after a home has refused a write because of outdated bucket settings.
-    /// The completion of an upload has no `value`.
+    /// `value` is what the refused write would store, or `None` for `CompleteMultipartUpload`.
     pub(super) async fn changed_bucket(
         self,
         refusal: &WriteError,
@@ -173,12 +173,12 @@ impl ObjectRef<'_> {
     }
 }
 
-/// Whether a write may get another version id under the new settings of its bucket.
+/// Whether a retry with the `new` bucket settings may get a different version id than the attempt with the `old` ones.
 fn may_change_version_id(value: Option<&PutValue>, old: &Bucket, new: &Bucket) -> bool {
     match value {
-        // These name their version.
+        // Removals and amendments address an existing version by its id, which no setting changes.
         Some(PutValue::Removal { .. } | PutValue::Amendment(_)) => false,
-        // The id of a put is a hash that covers its lock.
+        // A put's version id is a hash of its headers, which include the default retention (see `version_of` in the core).
         Some(PutValue::Object { .. }) if old.versions.default_retention != new.versions.default_retention => true,
         _ => old.settings.versioning.is_enabled() != new.settings.versioning.is_enabled(),
     }
@@ -223,7 +223,8 @@ mod tests {
     use crate::features::new_backend;
     use crate::server::MemoryNode;
 
-    /// One answered put was both the null version and a new one, or had one version for each default retention.
+    /// Regression: one acknowledged put was stored as two versions, because versioning or the default retention
+    /// changed between its first commit and the retry.
     #[tokio::test(start_paused = true)]
     async fn a_write_that_may_be_stored_is_not_committed_again_as_another_version() {
         let backend = new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default());
