@@ -8,7 +8,7 @@ from . import models
 from .response import Response
 from .transport import Body, Request, Transport
 
-VERSION = "0.5.0"
+VERSION = "0.6.0"
 
 
 class Operations(Transport):
