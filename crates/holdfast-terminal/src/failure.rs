@@ -7,6 +7,7 @@ use std::fmt;
 use std::io::{self, Write};
 
 use holdfast_client::ErrorKind;
+use holdfast_client::types::advice::Advice;
 use holdfast_text::escape::{escape_control, escape_control_in_json};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -20,6 +21,9 @@ pub struct Failure {
     pub what: String,
     /// The advice on what the user should do next.
     pub advice: String,
+    /// The steps from which `advice` is made, if a program can follow them.
+    #[serde(default)]
+    pub next: Option<Box<Advice>>,
     /// Whether the failed command has changed anything. It is not serialised, so a worker does not report it to its
     /// launcher.
     #[serde(skip, default = "no_changes")]
@@ -61,10 +65,16 @@ impl Failure {
         Self {
             what: what.into(),
             advice: advice.into(),
+            next: None,
             changes: Changes::None,
             exit: Exit::Failed,
             is_disk_full: false,
         }
+    }
+
+    /// A failure that changed nothing, with advice that a program can follow.
+    pub fn advising(what: impl Into<String>, next: Advice) -> Self {
+        Self::new(what, "").with_steps(next)
     }
 
     /// A failure that prints nothing and only sets the exit code, because the command's own output has said what is
@@ -96,6 +106,17 @@ impl Failure {
     pub fn with_advice(self, advice: impl Into<String>) -> Self {
         Self {
             advice: advice.into(),
+            next: None,
+            ..self
+        }
+    }
+
+    /// Replaces the advice by steps, which `--json` shows as `next`.
+    #[must_use]
+    pub fn with_steps(self, next: Advice) -> Self {
+        Self {
+            advice: next.text(),
+            next: Some(Box::new(next)),
             ..self
         }
     }
@@ -116,7 +137,10 @@ impl Failure {
             return;
         }
         let text = if as_json {
-            let value = json!({ "error": self.what, "advice": self.advice, "state": self.changes.to_string() });
+            let mut value = json!({ "error": self.what, "advice": self.advice, "state": self.changes.to_string() });
+            if let Some(next) = &self.next {
+                value["next"] = json!(next);
+            }
             format!("{}\n", escape_control_in_json(&value.to_string()))
         } else {
             format!("{self}\n")

@@ -14,6 +14,7 @@
 //! - A new field of a request needs `skip_serializing_if`, because older servers refuse unknown fields.
 
 pub mod access;
+pub mod advice;
 pub mod audit;
 pub mod backups;
 pub mod batches;

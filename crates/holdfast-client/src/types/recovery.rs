@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::advice::Advice;
 use super::cluster::FindingJson;
 use super::drive::Drive;
 use super::status::Success;
@@ -38,6 +39,9 @@ pub struct Diagnosis {
     pub risk: String,
     /// What to do. Commands stand in backticks
     pub action: String,
+    /// The steps from which `action` is made. Empty from a node before release 0.6.0
+    #[serde(default)]
+    pub next: Advice,
     /// Whether a recovery is the next thing to do. False while new hardware should come first
     pub recoverable: bool,
     /// Whether the cluster can take a step of recovery now, even if new hardware should come first

@@ -89,6 +89,7 @@ pub fn diagnosis_json(health: &HealthSummary) -> Option<Diagnosis> {
     let (found, mut json) = (health.diagnosis.as_ref()?, Diagnosis::default());
     (json.kind, json.level) = (found.kind.name().into(), health.level().name().into());
     (json.problem, json.risk, json.action) = (found.problem.clone(), found.risk.clone(), found.action.clone());
+    json.next = found.action.clone().into();
     (json.recoverable, json.has_proposal) = (found.is_ready, found.plan.is_some());
     json.others = found.others.iter().map(finding_json).collect();
     Some(json)
