@@ -1636,6 +1636,26 @@ class ReadPlan(TypedDict):
     version_id: NotRequired[str]
 
 
+class AdviceStep(TypedDict):
+    """One thing that an operator does"""
+    command: NotRequired[list[str]]
+    kind: NotRequired[str]
+    members: NotRequired[list[str]]
+    paths: NotRequired[list[str]]
+    text: NotRequired[str]
+
+
+class AdviceWay(TypedDict):
+    """One alternative of an advice"""
+    steps: NotRequired[list[AdviceStep]]
+
+
+class Advice(TypedDict):
+    """What to do next"""
+    caution: NotRequired[str]
+    ways: NotRequired[list[AdviceWay]]
+
+
 FindingKind: TypeAlias = Literal[
     "data_loss", "chunk_short", "unavailable", "witness_full", "master_key_missing", "certificate_expired", "master_key_file_changed",
     "checksums_differ", "master_key_forgotten", "deletion_refused", "node_unreachable", "node_down", "disk_failed", "disk_stalled",
@@ -1663,6 +1683,7 @@ class Diagnosis(TypedDict):
     has_proposal: bool
     kind: str
     level: Literal["good", "watch", "alarm"]
+    next: NotRequired[Advice]
     others: list[Finding]
     problem: str
     recoverable: bool

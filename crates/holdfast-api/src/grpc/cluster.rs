@@ -97,7 +97,7 @@ fn view(view: &ClusterView, health: &HealthSummary, names: &NodeNames) -> v1::Cl
         kind: finding.kind.name().to_owned(),
         level: level(finding.kind.level()).into(),
         message: finding.text.clone(),
-        what_to_do: finding.advice.clone(),
+        what_to_do: finding.advice.text(),
     });
     v1::ClusterView {
         node: Some(names.node(view.node)),

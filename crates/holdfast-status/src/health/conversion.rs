@@ -34,7 +34,7 @@ impl ClusterHealth<'_> {
         let mut findings = Vec::from_iter(self.conversion_obstacle(&conversion, &reports));
         if let Some(HealthFinding { text, advice, .. }) = findings.first() {
             progress = self.conversion_progress(&conversion, &without_times(reports));
-            progress.stuck = Some(format!("{text} What to do: {advice}."));
+            progress.stuck = Some(format!("{text} What to do: {}.", advice.text()));
         }
         let mut converting = FindingKind::Converting.says(progress.sentence.clone());
         if let Some(obstacle) = findings.first() {
@@ -141,7 +141,7 @@ impl ClusterHealth<'_> {
         Some(HealthFinding {
             kind: FindingKind::ChangeStuck,
             text,
-            advice: advice.to_owned(),
+            advice: advice.into(),
         })
     }
 }

@@ -1,6 +1,7 @@
 //! What the state of the members means for objects: how many copies they have, and whether they can
 //! be read and written. Buckets with the same settings are judged together.
 
+use holdfast_client::types::advice::{Advice, AdviceStep};
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::layout::{DEFAULT_COPIES, Half, N_ALL};
@@ -12,6 +13,7 @@ use holdfast_core::types::quorum::{ZoneRule, majority};
 use holdfast_objects::server::MemberStatus;
 use holdfast_objects::storage::hidden_buckets::HiddenBucket;
 
+use super::steps::{Awaited, Step};
 use super::witness::HOMES_BESIDE_WITNESS;
 use super::{ClusterHealth, FindingKind, HealthFinding, ReportedDisk};
 use crate::host_disks::IdleCause;
@@ -277,21 +279,20 @@ impl ClusterHealth<'_> {
             match finding.kind {
                 FindingKind::Unavailable => finding.advice = self.advice_on_failing_requests(),
                 FindingKind::SingleCopy | FindingKind::FewerNodesThanCopies if self.spare_disks().next().is_some() => {
-                    "add the spare disks with `holdfast cluster add`: the missing copies follow"
-                        .clone_into(&mut finding.advice);
+                    finding.advice =
+                        "add the spare disks with `holdfast cluster add`: the missing copies follow".into();
                 }
                 FindingKind::AllNodesNeeded | FindingKind::FewerNodesThanCopies
                     if self.has_disks() && self.view.members.len() == 2 =>
                 {
-                    "add a third disk: name it in --data, and restart the server".clone_into(&mut finding.advice);
+                    finding.advice = "add a third disk: name it in --data, and restart the server".into();
                 }
                 FindingKind::SingleCopy | FindingKind::FewerNodesThanCopies if self.has_disks() => {
-                    "mount empty disks at the paths in --data, or name further ones there"
-                        .clone_into(&mut finding.advice);
+                    finding.advice = "mount empty disks at the paths in --data, or name further ones there".into();
                 }
                 FindingKind::AllNodesNeeded if self.has_disks() => {
-                    "add a disk, or use buckets whose r and w are smaller than the number of disks"
-                        .clone_into(&mut finding.advice);
+                    finding.advice =
+                        "add a disk, or use buckets whose r and w are smaller than the number of disks".into();
                 }
                 _ => {}
             }
@@ -300,30 +301,25 @@ impl ClusterHealth<'_> {
     }
 
     /// Advises on failing requests. It names only the causes that apply, because nobody can start a node that is up.
-    pub(super) fn advice_on_failing_requests(&self) -> String {
-        let causes = [
-            (
-                self.view.members.iter().any(|member| !member.up),
-                if self.is_one_machine() {
-                    "bring back the disks that are down"
-                } else if self.has_disks() {
-                    "bring back the hosts and disks that are down, and check the network to them"
-                } else {
-                    "start the nodes that are down, and check the network to them"
-                },
-            ),
-            (
-                self.members_up().any(|member| self.is_full(member)),
-                "enlarge the full disks, or delete unneeded objects and run `holdfast cluster free-space`",
-            ),
-            (
-                self.members_up().any(|member| self.lacks_fragments(member)),
-                FindingKind::Refilling.advice(),
-            ),
+    pub(super) fn advice_on_failing_requests(&self) -> Advice {
+        let revival = if self.is_one_machine() {
+            "bring back the disks that are down"
+        } else if self.has_disks() {
+            "bring back the hosts and disks that are down, and check the network to them"
+        } else {
+            "start the nodes that are down, and check the network to them"
+        };
+        let room = "enlarge the full disks, or delete unneeded objects and run `holdfast cluster free-space`";
+        let is_any_down = self.view.members.iter().any(|member| !member.up);
+        let is_any_full = self.members_up().any(|member| self.is_full(member));
+        let is_any_refilling = self.members_up().any(|member| self.lacks_fragments(member));
+        let steps = [
+            is_any_down.then(|| AdviceStep::new("bring_back", revival)),
+            is_any_full.then(|| AdviceStep::new("make_room", room)),
+            is_any_refilling.then(|| Step::Wait(Awaited::Refill).into()),
         ];
-        let advice = causes.iter().filter(|(applies, _)| *applies).map(|(_, advice)| *advice);
-        match advice.collect::<Vec<_>>().join("; ") {
-            none if none.is_empty() => FindingKind::Unavailable.advice().to_owned(),
+        match Advice::first(steps.into_iter().flatten()) {
+            none if none.ways.is_empty() => FindingKind::Unavailable.advice(),
             advice => advice,
         }
     }

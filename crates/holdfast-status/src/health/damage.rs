@@ -3,12 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::shell_quote::quote;
+use holdfast_client::types::advice::{Advice, AdviceStep};
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
 
 use super::pieces::piece_facts;
+use super::standard_advice::{waiting, waiting_or_repair};
+use super::steps::Step;
 use super::{ClusterHealth, FindingKind, HealthFinding, MemberReport};
 use crate::layout_change::member_names;
 use crate::wording::counted;
@@ -47,7 +49,7 @@ impl ClusterHealth<'_> {
                         "{} has had damage, and reads its whole disk to find the rest.",
                         member.name
                     ),
-                    advice: "keep everything running until that is done".to_owned(),
+                    advice: waiting("keep everything running until that is done"),
                 }),
                 count => Some(self.damaged_copies(member, count)),
             }
@@ -61,16 +63,13 @@ impl ClusterHealth<'_> {
             return HealthFinding {
                 kind: FindingKind::DataLoss,
                 text: format!("{name} has at least {copies} of records or chunks, and no other copy to repair from."),
-                advice:
-                    "check the disk; `holdfast repair` lists the objects: restore them from a backup, or delete them"
-                        .to_owned(),
+                advice: restore_or_delete().caution("Check the disk."),
             };
         }
         HealthFinding {
             kind: FindingKind::CopiesMissing,
             text: format!("{name} has at least {copies} of records or chunks, not repaired yet."),
-            advice: "stop nothing else until that is done; if it stays for some minutes, run `holdfast repair`"
-                .to_owned(),
+            advice: waiting_or_repair("stop nothing else until that is done"),
         }
     }
 
@@ -78,21 +77,25 @@ impl ClusterHealth<'_> {
         let (name, noun) = (&member.name, self.members_noun());
         let text = format!("A table of {name} has a damaged block, so some of its records cannot be read.");
         if self.view.members.len() == 1 {
-            let path = self.path(member.id).map_or_else(|| "DIR".to_owned(), quote);
+            let path = self.path(member.id).unwrap_or("DIR").to_owned();
             return HealthFinding {
                 kind: FindingKind::DataLoss,
                 text,
-                advice: format!("stop the server, run `holdfast salvage {path}`, and start it again"),
+                advice: Advice::first([Step::StopServer, Step::Mend(path), Step::StartServer]),
             };
         }
         HealthFinding {
             kind: FindingKind::CopiesMissing,
             text,
-            advice: format!(
+            advice: waiting(format!(
                 "keep everything running: {name} refills its records once it has room, all other {noun} are up, and \
-                 every bucket can lose all damaged ones. If this stays, make a backup, replace the disk, and run \
-                 `holdfast salvage OLD_DISK`"
-            ),
+                 every bucket can lose all damaged ones"
+            ))
+            .otherwise([
+                Step::BackUp.into(),
+                AdviceStep::new("mount_empty_disk", "replace the disk").of_members([name]),
+                Step::SalvageOldDisk.into(),
+            ]),
         }
     }
 
@@ -126,8 +129,13 @@ impl ClusterHealth<'_> {
             .filter(is_general)
             .filter(|_| self.was_always_alone())
         {
-            "`holdfast repair` lists the objects: restore them from a backup, or delete them"
-                .clone_into(&mut finding.advice);
+            finding.advice = restore_or_delete();
         }
     }
+}
+
+/// The advice on lost objects of a single node. A copy of its directory may still have them (rule R6).
+fn restore_or_delete() -> Advice {
+    let salvage = AdviceStep::from(Step::SalvageOldDisk).followed_by(" if you have a copy of the data directory");
+    (Advice::first([salvage]).otherwise([Step::RestoreObjects])).otherwise([Step::DeleteObjects])
 }

@@ -3,8 +3,11 @@
 //! **Invariant**: a finding that needs action is the problem, or is listed among the others, or is a consequence of
 //! a cause that is shown.
 
+use holdfast_client::types::advice::Advice;
+
 use super::outage::Outage;
-use super::recovery::{NextStep, RecoveryPlan, RecoveryStep};
+use super::proposal::{RecoveryPlan, RecoveryStep};
+use super::recovery::NextStep;
 use super::{ClusterHealth, FindingKind, HealthFinding, HealthLevel, IdleDiskHealth};
 use crate::wording::sentence;
 
@@ -12,9 +15,9 @@ pub struct HealthDiagnosis {
     pub kind: FindingKind,
     pub problem: String,
     pub(crate) risk: String,
-    pub(crate) action: String,
-    /// What `holdfast recover` says in place of `action`, if that would send the operator to `holdfast recover` again.
-    pub action_in_recovery: Option<String>,
+    pub(crate) advice: Advice,
+    /// What `holdfast recover` says in place of `advice`, if that would send the operator to `holdfast recover` again.
+    pub(super) advice_in_recovery: Option<Advice>,
     pub plan: Option<RecoveryPlan>,
     /// Whether carrying out the recovery plan is the next thing to do.
     pub(crate) is_ready: bool,
@@ -22,6 +25,18 @@ pub struct HealthDiagnosis {
 }
 
 impl HealthDiagnosis {
+    /// The status's line "Do".
+    pub(crate) fn action(&self) -> String {
+        sentence(&self.advice.text())
+    }
+
+    /// Makes this the diagnosis that `holdfast recover` shows.
+    pub fn adapt_to_recovery(&mut self) {
+        if let Some(advice) = self.advice_in_recovery.take() {
+            self.advice = advice;
+        }
+    }
+
     /// Builds a diagnosis whose problem is the first of `causes`. `None` without causes.
     pub(super) fn of_causes(mut causes: Vec<HealthFinding>) -> Option<Self> {
         let first = (!causes.is_empty()).then(|| causes.remove(0))?;
@@ -29,8 +44,8 @@ impl HealthDiagnosis {
             kind: first.kind,
             problem: first.text,
             risk: fixed_risk(first.kind).unwrap_or("Requests fail.").to_owned(),
-            action: sentence(&first.advice),
-            action_in_recovery: None,
+            advice: first.advice,
+            advice_in_recovery: None,
             plan: None,
             is_ready: false,
             others: causes,
@@ -62,7 +77,7 @@ impl ClusterHealth<'_> {
             causes.retain(|one| !is_consequence(one.kind) || (one.kind == FindingKind::CatchingUp && !has_failure));
         }
         if let Some(NextStep {
-            action, plan, is_ready, ..
+            advice, plan, is_ready, ..
         }) = self.step_without_outage()
         {
             let full = causes.iter().find(|one| one.kind == FindingKind::DiskFull);
@@ -86,8 +101,8 @@ impl ClusterHealth<'_> {
                 kind,
                 problem,
                 risk: self.present_risk(findings),
-                action,
-                action_in_recovery: None,
+                advice,
+                advice_in_recovery: None,
                 plan,
                 is_ready,
                 others: causes,
@@ -123,8 +138,7 @@ impl ClusterHealth<'_> {
 
     /// Diagnoses a member whose release is too old. It may have writes that no other has, so no removal is proposed.
     fn diagnose_too_old(&self, too_old: HealthFinding, findings: &[HealthFinding]) -> Option<HealthDiagnosis> {
-        let is_other =
-            |one: &&HealthFinding| needs_action(one.kind) && !is_consequence(one.kind) && one.text != too_old.text;
+        let is_other = |one: &&HealthFinding| needs_action(one.kind) && !is_consequence(one.kind) && **one != too_old;
         let mut causes = Vec::from_iter(findings.iter().filter(is_other).cloned());
         causes.insert(0, too_old);
         Some(HealthDiagnosis {
@@ -146,8 +160,8 @@ impl ClusterHealth<'_> {
         others.extend(self.idle_disk_findings(outage.idle.iter().filter(is_apart)));
         others.retain(|one| needs_action(one.kind));
         let NextStep {
-            action,
-            action_in_recovery,
+            advice,
+            advice_in_recovery,
             plan,
             is_ready,
         } = outage.next_step();
@@ -164,8 +178,8 @@ impl ClusterHealth<'_> {
             kind: if has(DiskFailed) { DiskFailed } else { NodeDown },
             problem,
             risk: self.present_risk(findings),
-            action,
-            action_in_recovery,
+            advice,
+            advice_in_recovery,
             plan,
             is_ready,
             others,

@@ -1,11 +1,10 @@
-//! What can be wrong with a cluster, how much it matters, and what to do about it.
+//! What can be wrong with a cluster, and how much it matters. `standard_advice.rs` says what to do about it.
 //!
 //! Long on purpose: it consists of tables with a row for each kind, which are changed together.
 
+use holdfast_client::types::advice::Advice;
 use holdfast_client::types::cluster::HealthVerdict;
-use holdfast_objects::encryption::vault::{
-    MASTER_KEY_FORGOTTEN, VAULT_REFUSED, VAULT_SEALED, VAULT_UNREACHABLE, VaultFault,
-};
+use holdfast_objects::encryption::vault::{MASTER_KEY_FORGOTTEN, VAULT_REFUSED, VAULT_SEALED, VAULT_UNREACHABLE};
 use holdfast_objects::features::audit::{AUDIT_DROPPED, AUDIT_FAILING};
 use holdfast_objects::features::events::{EVENT_QUEUE_FULL, EVENTS_WAITING};
 use holdfast_objects::features::imports::{IMPORT_OUTDATED, IMPORT_STALLED};
@@ -13,12 +12,6 @@ use holdfast_objects::features::past_keys::PAST_KEY_EXPIRING;
 use holdfast_objects::features::replication::REPLICATION_BEHIND;
 use holdfast_objects::features::unenforced_policies::POLICY_UNENFORCED;
 use holdfast_objects::server::conditions::CLOCK_JUMPED;
-
-/// The advice of every finding about dead members. Only `recovery.rs` chooses among the commands that remove them.
-pub(super) const RECOVER: &str = "run `holdfast recover`, which proposes the safest step";
-
-/// The first advice for a node with an empty data directory, whose disk may be either new or just not mounted.
-pub(super) const MOUNT_IT: &str = "If the data are only not mounted there, mount the disk, and restart the node.";
 
 /// The severity of a finding, which decides the colour in the console.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -43,12 +36,12 @@ impl HealthLevel {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HealthFinding {
     pub kind: FindingKind,
     /// The description of the finding, in whole sentences.
     pub text: String,
-    pub advice: String,
+    pub advice: Advice,
 }
 
 /// The kinds of findings, in the order in which the health summary lists them.
@@ -186,7 +179,7 @@ impl FindingKind {
         HealthFinding {
             kind: self,
             text,
-            advice: self.advice().to_owned(),
+            advice: self.advice(),
         }
     }
 
@@ -471,146 +464,6 @@ impl FindingKind {
             Self::WitnessSharesHost => "the witness runs on the host of a server",
             Self::WitnessStandsIn => "the witness keeps the new large objects of a server that is away",
             Self::SecondCopyMissing => "single copies were accepted for an absent server, and it lacks them still",
-        }
-    }
-
-    // Long on purpose: it is one table, with a row for each kind.
-    pub(super) const fn advice(self) -> &'static str {
-        match self {
-            Self::DataLoss | Self::ChunkShort => {
-                "bring back every disk that is out of service, and run `holdfast repair`. If you have a removed disk, \
-                 run `holdfast salvage OLD_DISK`. Otherwise `holdfast repair` lists the objects: restore them from a backup"
-            }
-            Self::Unavailable => "start what is down, check the network to it, and free space on full disks",
-            Self::CertificateExpired | Self::CertificateExpiring => {
-                "replace the certificate's files, which the process reads within 10 s"
-            }
-            Self::MasterKeyMissing => {
-                "put the key into --master-key-file there, or set --master-key-vault as on the others; if no server \
-                 and no backup has it, see `holdfast secret give-up --help`"
-            }
-            Self::MasterKeyForgotten | Self::VaultRefused => VaultFault::Refused.advice(),
-            Self::VaultSealed => VaultFault::Sealed.advice(),
-            Self::VaultUnreachable => VaultFault::Unreachable.advice(),
-            Self::MasterKeyFileChanged => {
-                "restart no server; restore the file, or put a new key into it on every server and run `holdfast \
-                 secret replace master-key`"
-            }
-            Self::NodeUnreachable => {
-                "let all members reach that address and port by TCP and UDP, for example through a VPN, or correct the \
-                 address that the node advertises"
-            }
-            Self::NodeDown => "start the nodes that are down; `holdfast cluster members` has their addresses",
-            Self::DiskFailed => {
-                "check the kernel's log there; copy what can be read to a new disk (`cp -a`) before you try fsck or \
-                 replace the disk"
-            }
-            Self::DiskUnused => "`holdfast cluster add` gives a spare its share of the data",
-            Self::DiskStalled => {
-                "check the disk and the kernel's log there; if the disk does not recover, take it out of service, keep it \
-                 for `holdfast salvage OLD_DISK`, and run `holdfast recover`"
-            }
-            Self::DiskFull => "enlarge the disk, or delete unneeded objects and run `holdfast cluster free-space`",
-            Self::ChangeStuck => {
-                "start what is down, and free space on full disks (`holdfast cluster free-space`); else run \
-                 `holdfast recover` for what is lost, or `holdfast cluster cancel` in step 1"
-            }
-            Self::Changing => "keep everything running; `holdfast cluster layout --wait` shows the progress",
-            Self::Refilling => "keep everything running until the data is copied back",
-            Self::ClockJumped => "set the clock; if it is right, run `holdfast cluster accept-clock`",
-            Self::ClockOff => "run `timedatectl set-ntp true` on that machine; it needs no restart",
-            Self::Maintenance => {
-                "start it when its maintenance is over. The mark ends an hour later, or with `holdfast cluster \
-                 maintenance NAME --off`"
-            }
-            Self::CopiesMissing => "stop nothing else until everything is up and has disk space",
-            Self::CatchingUp => "stop nothing until that is done; if it lasts, run `holdfast repair`",
-            Self::WritesWaiting => "nothing: the writes are delivered when their disk is back and has space",
-            Self::RestoreUnfinished => {
-                "if `holdfast restore` no longer runs, repeat it to continue, or give up by `holdfast restore \
-                 --abandon --bucket BUCKET`"
-            }
-            Self::BackupOld => "run `holdfast backup create`, and check the log of the timer or job that should run it",
-            Self::DiskLow => "enlarge the disk, or delete unneeded objects",
-            Self::DiskSizeUnknown => {
-                "stop the server, copy the directory to ext4, XFS or btrfs (`cp -a`), mount that at its path, and start \
-                 the server. Until then, watch the free space yourself"
-            }
-            Self::GarbageBacklog => {
-                "keep everything running, with right clocks, and let a change of the layout finish; if \
-                 `holdfast_dead_bodies_overdue` or `holdfast_dead_bytes_overdue` still grows, delete more slowly or \
-                 use faster disks"
-            }
-            Self::UnsafeNoSync => "remove --unsafe-no-sync and restart the server",
-            Self::VersionsDiffer => {
-                "finish the upgrade, one machine at a time; `holdfast cluster members` has the versions"
-            }
-            Self::Repairing => "nothing, unless damage is found again: then check the disk",
-            Self::SpaceHeld => "keep everything running, with right clocks; run `holdfast recover` for what is lost",
-            Self::AllNodesNeeded => "use buckets whose r and w are smaller than the number of nodes",
-            Self::EventQueueFull | Self::EventsWaiting => {
-                "`holdfast webhook test NAME` says why the receiver fails; `holdfast webhook list` has the backlog \
-                 of each bucket"
-            }
-            Self::AuditFailing => "repair the target, or choose another with `holdfast audit enable`",
-            Self::AuditDropped => {
-                "slow down or block the named client, or repair the target of the bucket's access log"
-            }
-            Self::ReplicationBehind => {
-                "`holdfast replication status` has the whole cause, and the keys that cannot be sent"
-            }
-            Self::PastKeyExpiring => "copy what you need with it, and then run `holdfast key delete ID`",
-            Self::PolicyUnenforced => {
-                "set that policy again without the statement; `holdfast policy show`, `bucket policy`, `user show` and \
-                 their like print it"
-            }
-            Self::ImportStalled => {
-                "`holdfast import status` has the whole cause; check that the source runs and accepts the remote's key"
-            }
-            Self::ImportOutdated => {
-                "stop MinIO; `holdfast import DIR --dry-run` counts what is missing, and the server's log has the next steps"
-            }
-            Self::ChecksumsDiffer => {
-                "remove no disk; the log of that machine names the chunks. Check its memory and disk, and write the \
-                 objects again from a backup"
-            }
-            Self::DeletionRefused => {
-                "remove no disk; test the memory of that machine, and report the error in its log as a bug. \
-                 A restart clears this"
-            }
-            Self::EmptySlots => {
-                "add a disk or a machine and run `holdfast recover`, or convert to a code with fewer fragments \
-                 (`holdfast cluster erasure auto`)"
-            }
-            Self::FragmentsMissing => {
-                "stop nothing else until everything is up and has disk space; if fragments are still missing \
-                 then, run `holdfast repair`"
-            }
-            Self::StraysStay => "bring back what is down, free space on full disks, and replace removed ones",
-            Self::CodingMismatch => "run `holdfast repair`; if it happens again on the same machine, test its memory",
-            Self::Converting => "nothing; `holdfast cluster erasure` shows the progress",
-            Self::Strays => "nothing: the extra copies go once every fragment is in place",
-            Self::SingleCopy => {
-                "keep a backup (`holdfast backup create`), or add two nodes (`holdfast cluster token`), of which one \
-                 may be a small witness"
-            }
-            Self::SharedDrive => {
-                "stop the server, copy each further directory to a drive of its own (`cp -a`), mount that at its path, \
-                 and start the server. If they are meant to share a drive, add --allow-shared-disk"
-            }
-            Self::FewerNodesThanCopies => "add nodes (`holdfast cluster token`): the missing copies follow",
-            Self::WitnessFull => {
-                "bring the server back, or give the witness more room; otherwise run `holdfast recover`, which replaces \
-                 the server by spares, or else accepts single copies"
-            }
-            Self::WitnessLow | Self::WitnessStandsIn => {
-                "bring the server back or replace it before the room runs out, or give the witness more room"
-            }
-            Self::WitnessSharesHost => "start a witness on a third machine, and run `holdfast cluster replace`",
-            Self::SecondCopyMissing => {
-                "bring back all disks of the server, or replace what is lost with `holdfast recover`; keep a backup \
-                 until then"
-            }
         }
     }
 }

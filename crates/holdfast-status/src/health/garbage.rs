@@ -88,7 +88,7 @@ impl ClusterHealth<'_> {
             finding.advice = format!(
                 "start {}, or run `holdfast recover` if it is lost. The console's Overview says how long the room lasts",
                 holder.name
-            );
+            ).into();
         }
         Some(finding)
     }

@@ -7,8 +7,8 @@ use holdfast_core::layout::MemberRole;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
 
-use super::finding::RECOVER;
 use super::idle_disks::predicates;
+use super::standard_advice::RUN_RECOVER;
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
 use crate::host_disks::IdleCause;
 use crate::wording::{counted, join_names};
@@ -82,8 +82,9 @@ impl ClusterHealth<'_> {
             text: format!("{subject} {}.", self.since_when(latest)),
             advice: format!(
                 "start Holdfast on {host}, and check the network to it. The autopilot replaces no host. If it is lost \
-                 for good, {RECOVER}"
-            ),
+                 for good, {RUN_RECOVER}"
+            )
+            .into(),
         })
     }
 

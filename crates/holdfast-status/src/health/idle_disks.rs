@@ -6,13 +6,14 @@
 //! **Weak**: if the launcher does not know which member served a path, and this node has no report of that
 //! member, then the idle directory and the member that is down are two findings.
 
+use holdfast_client::types::advice::{Advice, AdviceStep};
 use std::collections::BTreeMap;
 
 use holdfast_core::layout::MemberRole;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
 
-use super::finding::RECOVER;
+use super::standard_advice::RUN_RECOVER;
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::host_disks::{IdleCause, IdleDisk};
 use crate::wording::{duration_text, join_names};
@@ -58,6 +59,20 @@ enum DiskRole {
 }
 
 impl IdleDiskHealth {
+    /// Makes a step of a remedy for this directory. Its kind is that of the first thing that the remedy names.
+    pub(super) fn advice_of(&self, remedy: String) -> Advice {
+        let kind = match self.disk.cause {
+            _ if self.role == DiskRole::Removed => "mount_empty_disk",
+            IdleCause::Failed if self.disk.was_killed => "wait",
+            IdleCause::Failed | IdleCause::Retired | IdleCause::Hung => "check_disk",
+            IdleCause::NotMounted => "mount_disk",
+            IdleCause::Full => "make_room",
+            IdleCause::Waiting => "wait",
+            IdleCause::Refused | IdleCause::Removed => "other",
+        };
+        Advice::first([AdviceStep::new(kind, remedy).of_paths([&self.disk.path])])
+    }
+
     /// The launcher's error after a colon. It is left out for a removed disk, where it only repeats the cause.
     pub(super) fn error_text(&self) -> String {
         match self.disk.error.trim_end_matches('.') {
@@ -165,7 +180,7 @@ impl ClusterHealth<'_> {
                 disk.path,
                 idle.error_text()
             ),
-            advice: idle.advice.clone(),
+            advice: idle.advice_of(idle.advice.clone()),
         }
     }
 
@@ -185,21 +200,21 @@ impl ClusterHealth<'_> {
                 group.len(),
                 join_names(&paths)
             ),
-            advice: match disk.cause {
+            advice: group[0].advice_of(match disk.cause {
                 IdleCause::Failed | IdleCause::Hung | IdleCause::Retired | IdleCause::NotMounted
                     if group[0].role != DiskRole::Removed && !disk.was_killed =>
                 {
                     format!("first check what they share, such as a controller or a cable. Then, for each: {step}")
                 }
                 _ => format!("for each: {step}"),
-            },
+            }),
         }
     }
 
     fn next_step(&self, idle: &IdleDiskHealth, member: Option<&MemberStatus>) -> String {
         let dead = member.filter(|member| !member.up && self.layout.role(member.id) != Some(MemberRole::Gone));
         if dead.is_some_and(|dead| self.is_swapped(dead)) {
-            return format!("{RECOVER}. {SECRETS_WARNING}");
+            return format!("{RUN_RECOVER}. {SECRETS_WARNING}");
         }
         // We promise the automatic replacement only in the plain case: one dead disk, and a majority to admit the new one.
         let is_automatic = self.layout.settings().replace_after_ms > 0
@@ -257,7 +272,7 @@ impl ClusterHealth<'_> {
                 "" => format!("remove the cause, or mount an empty disk at {path}; it is retried once a minute"),
                 advice => format!("{advice}; it is retried once a minute"),
             },
-            IdleCause::Waiting if !self.has_majority() => format!("too few disks are up to admit it: {RECOVER}"),
+            IdleCause::Waiting if !self.has_majority() => format!("too few disks are up to admit it: {RUN_RECOVER}"),
             IdleCause::Waiting => {
                 "keep everything running, and finish an upgrade; the disk then joins by itself".to_owned()
             }

@@ -86,14 +86,14 @@ impl ClusterHealth<'_> {
                 "{} listed but cannot be read: no running disk has the data, or their master key was given up.",
                 counted(condition.count, "object is", "objects are")
             ),
-            advice: FindingKind::DataLoss.advice().to_owned(),
+            advice: FindingKind::DataLoss.advice(),
         });
         let is_any_down = self.members_up().count() < self.view.members.len();
         let blocked = self.raised(FindingKind::NodeDown).into_iter().find(|_| is_any_down);
         let blocked = blocked.map(|(_, condition)| HealthFinding {
             kind: FindingKind::NodeDown,
             text: format!("The autopilot cannot replace {}.", condition.detail),
-            advice: "remove that obstacle, or decide yourself with `holdfast recover`".to_owned(),
+            advice: "remove that obstacle, or decide yourself with `holdfast recover`".into(),
         });
         lost.into_iter().chain(blocked).collect()
     }

@@ -1,5 +1,6 @@
 //! Findings about single members: their state, disk, clock, certificate and version.
 
+use holdfast_client::types::advice::{Advice, AdviceStep};
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::gossip::CLOCK_OFF_MS;
@@ -8,8 +9,9 @@ use holdfast_core::types::member::state::MemberState;
 use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::MemberStatus;
 
-use super::finding::RECOVER;
+use super::recovery::{RECOVER, names};
 use super::report::RegisterReport;
+use super::steps::{Purpose, Step};
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
 use crate::layout_change::member_names;
 use crate::wording::{counted, dead_bytes_text, duration_text, join_names, progress_text};
@@ -65,7 +67,7 @@ impl ClusterHealth<'_> {
                 "{} {verb} a release that is too old to connect.",
                 self.names_of(&refused)
             ),
-            advice: format!("stop {them}, install this release there, and start {them} with the same data"),
+            advice: format!("stop {them}, install this release there, and start {them} with the same data").into(),
         })
     }
 
@@ -94,14 +96,10 @@ impl ClusterHealth<'_> {
         let (returning, down): (Vec<_>, Vec<_>) =
             (down.into_iter()).partition(|member| self.returning_as(member).is_some());
         let (planned, down): (Vec<_>, Vec<_>) = down.into_iter().partition(|member| member.maintenance);
-        findings.extend((!returning.is_empty()).then(|| {
-            HealthFinding {
-                kind: FindingKind::NodeDown,
-                text: self.returning_text(&returning),
-                advice:
-                    "if the data are only not mounted there, mount the disk; otherwise run `holdfast recover --admit`"
-                        .to_owned(),
-            }
+        findings.extend((!returning.is_empty()).then(|| HealthFinding {
+            kind: FindingKind::NodeDown,
+            text: self.returning_text(&returning),
+            advice: Advice::first([Step::MountData(names(&returning))]).otherwise([Step::Admit]),
         }));
         if !swapped.is_empty() {
             // Omits for how long the member is down: gossip dates only its last change of state, which a disk swap can
@@ -114,12 +112,12 @@ impl ClusterHealth<'_> {
                     1 => format!("{names} is down, and a new disk has joined at its path."),
                     _ => format!("{names} are down, and new disks have joined at their paths."),
                 },
-                advice: RECOVER.to_owned(),
+                advice: Advice::first([RECOVER]),
             });
         }
         let host_runs = |dead: &&MemberStatus| self.members_up().any(|up| self.host(up.id) == self.host(dead.id));
         let start = if !self.has_disks() {
-            FindingKind::NodeDown.advice()
+            &FindingKind::NodeDown.advice().text()
         } else if down.iter().all(host_runs) {
             "a disk that you have just swapped joins within a minute. Otherwise read the log of its host, and check \
              that --data names the disk"
@@ -129,7 +127,7 @@ impl ClusterHealth<'_> {
         findings.extend((!down.is_empty()).then(|| HealthFinding {
             kind: FindingKind::NodeDown,
             text: self.down_members(&down),
-            advice: format!("{start}. {}", self.replacement_advice(&down)),
+            advice: format!("{start}. {}", self.replacement_advice(&down)).into(),
         }));
         for member in planned {
             findings.push(FindingKind::Maintenance.says(format!("{} is down for maintenance.", member.name)));
@@ -171,7 +169,8 @@ impl ClusterHealth<'_> {
                     advice: format!(
                         "make a backup, and keep everything running while {name} retries; if this stays, run \
                          `holdfast repair`; if it still stays, check the drive of {name}, and replace it"
-                    ),
+                    )
+                    .into(),
                     ..FindingKind::DiskStalled.says(text)
                 });
             }
@@ -187,15 +186,16 @@ impl ClusterHealth<'_> {
 
     /// Advises on a lost register. It names `--disk-lost=give-up` only if all disks are complete, because that flag
     /// applies to every disk of a machine, and would let an empty or refilling one serve.
-    fn lost_register_advice(&self, name: &str) -> String {
+    fn lost_register_advice(&self, name: &str) -> Advice {
         let is_refilling = self.members_up().any(|member| self.lacks_fragments(member));
         if is_refilling || self.absent_members().next().is_some() || !self.idle.is_empty() {
-            return "first bring back or replace every disk that is out of service, and let all refills end".to_owned();
+            let text = "first bring back or replace every disk that is out of service, and let all refills end";
+            return Advice::first([AdviceStep::new("bring_back", text)]);
         }
-        format!(
-            "make a backup, restart {name} with `--disk-lost=give-up`, and write the keys that its log names; then \
-             restart without the flag. Their last conditional write may be lost"
-        )
+        let mut restart = AdviceStep::run("start", ["server", "--disk-lost=give-up"]).of_members([name]);
+        restart.text = format!("restart {name} once with `--disk-lost=give-up`");
+        let rewrite = AdviceStep::new("other", "write the keys that its log names");
+        Advice::first([Step::BackUp.into(), restart, rewrite]).caution("Their last conditional write may be lost.")
     }
 
     pub(super) fn down_members(&self, down: &[&MemberStatus]) -> String {
@@ -256,10 +256,8 @@ impl ClusterHealth<'_> {
         let dead = dead_bytes_text(full.iter().map(|member| self.dead_bytes(member)));
         let mut finding = FindingKind::DiskFull.says(text + &dead);
         if self.spares_with_room().next().is_some() {
-            finding.advice = format!(
-                "run `holdfast recover`, which gives the spares their share; or {}",
-                finding.advice
-            );
+            let by_spares = Advice::first([Step::Recover(Purpose::AddSpares)]);
+            finding.advice = by_spares.otherwise(finding.advice.steps().cloned());
         }
         Some(finding)
     }

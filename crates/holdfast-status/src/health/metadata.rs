@@ -47,7 +47,7 @@ impl ClusterHealth<'_> {
         Some(HealthFinding {
             kind: FindingKind::DiskFull,
             text: format!("The metadata device is full on {hosts}: the disks there refuse new data."),
-            advice: MAKE_ROOM.to_owned(),
+            advice: MAKE_ROOM.into(),
         })
     }
 
@@ -59,7 +59,7 @@ impl ClusterHealth<'_> {
         Some(HealthFinding {
             kind: FindingKind::DiskLow,
             text: format!("Less than 25 % of the metadata device is free on {hosts}."),
-            advice: MAKE_ROOM.to_owned(),
+            advice: MAKE_ROOM.into(),
         })
     }
 

@@ -4,7 +4,8 @@
 //! It is a pure function of what one node knows: its own view, and the reports of other members.
 //! `conditions.rs` says how another component of a node adds a finding. `finding` defines the kinds,
 //! `report` what members send, and each other submodule produces the findings on one subject. `diagnosis`
-//! folds them into three lines, with the dead members of `outage` and the next step of `recovery`.
+//! folds them into three lines, with the dead members of `outage` and the next step of `recovery`. Advice is a list of
+//! steps, which `steps` and `standard_advice` put into words.
 //!
 //! **Weak**: a node whose disk was full may lack writes although it was never away. Nobody counts
 //! those before the next comparison, so they are not reported.
@@ -32,6 +33,7 @@ mod outage;
 mod past_keys;
 mod pieces;
 mod policies;
+mod proposal;
 mod protection;
 mod recovery;
 mod refill;
@@ -43,6 +45,8 @@ mod runbook_table;
 mod single_copies;
 mod spares;
 mod stalled_disk;
+mod standard_advice;
+mod steps;
 #[cfg(test)]
 mod tests;
 mod tips;
@@ -80,7 +84,7 @@ pub use garbage::space_on_its_way;
 pub(crate) use garbage::{raise_garbage_backlog, raise_refused_deletions};
 pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
 pub(crate) use losses::raise_losses;
-pub use recovery::RecoveryPlan;
+pub use proposal::RecoveryPlan;
 pub(crate) use report::{DamageReport, MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, VERSION};
 pub(crate) use stalled_disk::raise_stalled_disk;
 pub(crate) use unreachable::raise_unreachable;

@@ -12,7 +12,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::state::MemberState;
 use holdfast_objects::server::MemberStatus;
 
-use super::finding::RECOVER;
+use super::standard_advice::RUN_RECOVER;
 use super::witness::HOMES_BESIDE_WITNESS;
 use super::{ClusterHealth, FindingKind, HealthFinding, MoveReport};
 use crate::layout_change::{largest_n, member_names};
@@ -104,7 +104,7 @@ impl ClusterHealth<'_> {
         } else {
             (ChangePhase::Idle, "No change is under way.".to_owned())
         };
-        let advice = FindingKind::ChangeStuck.advice();
+        let advice = FindingKind::ChangeStuck.advice().text();
         let mut findings = Vec::from_iter(stuck.clone().map(|text| FindingKind::ChangeStuck.says(text)));
         findings.extend((phase != ChangePhase::Idle).then(|| FindingKind::Changing.says(sentence.clone())));
         let stuck = stuck.map(|why| format!("{why} What to do: {advice}."));
@@ -204,7 +204,7 @@ impl ClusterHealth<'_> {
         match down {
             [dead] if self.layout.is_serving(dead.id) => {
                 format!(
-                    "If it is lost for good, {RECOVER}. The autopilot {}",
+                    "If it is lost for good, {RUN_RECOVER}. The autopilot {}",
                     self.autopilot_plan(dead)
                 )
             }
@@ -212,10 +212,10 @@ impl ClusterHealth<'_> {
                 .iter()
                 .all(|dead| self.layout.role(dead.id) == Some(MemberRole::Spare)) =>
             {
-                let names = Vec::from_iter(down.iter().map(|dead| self.argument(dead))).join(" ");
+                let names = self.arguments(down);
                 format!("For a spare that is lost for good, run `holdfast cluster remove {names}`")
             }
-            _ => format!("For what is lost for good, {RECOVER}"),
+            _ => format!("For what is lost for good, {RUN_RECOVER}"),
         }
     }
 

@@ -9,6 +9,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::{Hinted, PieceFacts};
 use holdfast_objects::server::MemberStatus;
 
+use super::standard_advice::waiting;
 use super::{ClusterHealth, FindingKind, HealthFinding, PieceReport};
 use crate::layout_change::bucket_codes;
 use crate::wording::{counted, duration_text, join_names};
@@ -126,7 +127,7 @@ impl ClusterHealth<'_> {
         let text = format!("Chunks with the code {code} have as few as {fewest} of their {width} fragments: {margin}.");
         let mut finding = FindingKind::FragmentsMissing.says(text);
         if fewest == self.layout.full_members().count() {
-            "stop nothing until the code fits again".clone_into(&mut finding.advice);
+            finding.advice = waiting("stop nothing until the code fits again");
         }
         (fewest < width).then_some(finding)
     }

@@ -5,9 +5,12 @@
 //!
 //! **Weak**: those stores also hold deleted data that is not freed yet, so a refill can end early.
 
+use holdfast_client::types::advice::Advice;
 use holdfast_client::types::cluster::RefillProgress;
 use holdfast_objects::server::MemberStatus;
 
+use super::recovery::RECOVER;
+use super::steps::{Revival, Step};
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::layout_change::shares::StorageForm;
 use crate::wording::progress_text;
@@ -42,10 +45,11 @@ impl ClusterHealth<'_> {
             let (name, text) = (&needed.name, format!("{} {text}", finding.text));
             if !needed.up {
                 finding.text = format!("{text}, and {name} is down.");
-                finding.advice = format!("bring {name} back; if it is lost, run `holdfast recover`");
+                finding.advice = Advice::first([Step::BringBack(Revival::ByName(name.clone()), vec![name.clone()])])
+                    .otherwise([RECOVER]);
             } else if self.is_full(needed) {
                 finding.text = format!("{text}, and {name} is full.");
-                finding.advice = format!("free space on {name}");
+                finding.advice = Advice::first([Step::MakeRoomOn(name.clone())]);
             } else {
                 finding.text = format!("{text}.");
             }
@@ -90,13 +94,10 @@ impl ClusterHealth<'_> {
         (!refilling.is_empty() && refilling.iter().all(is_stuck)).then_some(refilling)
     }
 
-    /// The advice if the disks of all running members were rolled back to an older state. Giving up would then restore
-    /// no bucket, because old rows of the registry never return (rule T7).
-    pub(super) fn way_without_sound_member(&self) -> Option<&'static str> {
-        self.members_up().all(|member| self.is_rolled_back(member)).then_some(
-            "Stop every server, run `holdfast salvage DIR --as-last-copy` on each data directory, and start them \
-             again. Do not give up before that.",
-        )
+    /// Whether the disks of all running members were rolled back to an older state. Giving up would then restore no
+    /// bucket, because old rows of the registry never return (rule T7).
+    pub(super) fn has_no_sound_member(&self) -> bool {
+        self.members_up().all(|member| self.is_rolled_back(member))
     }
 
     pub(super) fn stuck_refill_text(&self, stuck: &[&MemberStatus]) -> String {

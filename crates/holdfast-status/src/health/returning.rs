@@ -1,13 +1,15 @@
 //! Nodes that run with an empty disk at the address of a dead member, and the step that admits them (decision 14).
 
+use holdfast_client::types::advice::Advice;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
 
 use super::ClusterHealth;
-use super::finding::MOUNT_IT;
 use super::outage::Outage;
-use super::recovery::{NextStep, RecoveryStep};
+use super::proposal::{Effect, RecoveryStep};
+use super::recovery::{NextStep, RECOVER, names};
 use super::report::ReturnReport;
+use super::steps::{Awaited, Step};
 
 impl ClusterHealth<'_> {
     /// The node that waits for a dead member's place. If two claim it, one is a stranger or has ended, so neither
@@ -42,25 +44,19 @@ impl Outage<'_> {
         }
         waiting.retain(|(_, claim)| !claim.is_approved);
         if waiting.is_empty() {
-            return Some(NextStep::manual(
-                "Wait until each admitted node has joined, then run `holdfast recover`.".to_owned(),
-            ));
+            return Some(NextStep::manual(Advice::first([
+                Step::Wait(Awaited::AdmittedNodes),
+                RECOVER,
+            ])));
         }
         let (former, admitted): (Vec<_>, Vec<_>) =
             (waiting.iter()).map(|(dead, claim)| (*dead, NodeId(claim.id))).unzip();
-        let addresses = Vec::from_iter(former.iter().map(|dead| dead.address.as_str())).join(", ");
-        let summary = format!(
-            "Admit what runs at {addresses}, to take the place of {}.",
-            health.names_of(&former)
-        );
-        let mut plan = health.plan(RecoveryStep::Admit, summary, &former, None);
+        let mut plan = health.plan(RecoveryStep::Admit, Effect::Admit, &former, None);
         // The plan's id covers the admitted nodes, so consent cannot pass to another that claims the address later.
         let content = serde_json::json!([plan.id, Vec::from_iter(admitted.iter().map(|id| id.0))]);
         plan.id = blake3::hash(content.to_string().as_bytes()).to_hex().to_string();
         plan.admitted = admitted;
-        Some(NextStep::proposed(
-            format!("{MOUNT_IT} Otherwise run `holdfast recover --admit`."),
-            plan,
-        ))
+        let advice = Advice::first([Step::MountData(names(&former))]).otherwise([Step::Admit]);
+        Some(NextStep::proposed(advice, plan))
     }
 }

@@ -18,7 +18,7 @@ fn row(kind: FindingKind) -> String {
         HealthVerdict::DataLoss => 1,
         HealthVerdict::Degraded | HealthVerdict::Unknown => 4,
     };
-    let (name, level, meaning, advice) = (kind.name(), kind.level().name(), kind.meaning(), kind.advice());
+    let (name, level, meaning, advice) = (kind.name(), kind.level().name(), kind.meaning(), kind.advice().text());
     format!("| `{name}` | {level} | {exit_code} | {meaning} | {advice} |\n")
 }
 

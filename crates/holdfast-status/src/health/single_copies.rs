@@ -3,11 +3,15 @@
 //!
 //! **Invariant**: single copies are proposed only while large writes fail, and no spare can replace the server.
 
+use holdfast_client::types::advice::Advice;
 use holdfast_client::types::layout::ChangeRequest;
 use holdfast_core::types::member::state::MemberState;
 use holdfast_objects::server::MemberStatus;
 
-use super::recovery::{RecoveryPlan, RecoveryStep};
+use super::proposal::{Effect, RecoveryPlan, RecoveryStep};
+use super::recovery::names;
+use super::standard_advice::waiting;
+use super::steps::{Hardware, Purpose, Revival, Step};
 use super::{ClusterHealth, FindingKind, HealthDiagnosis, HealthFinding};
 use crate::wording::counted;
 
@@ -48,7 +52,7 @@ impl ClusterHealth<'_> {
         (count > 0).then(|| HealthFinding {
             kind,
             text: format!("The second copies are being made: {chunks} only one so far."),
-            advice: "keep everything running until the count is 0, and the cluster has checked all copies".to_owned(),
+            advice: waiting("keep everything running until the count is 0, and the cluster has checked all copies"),
         })
     }
 
@@ -75,20 +79,16 @@ impl ClusterHealth<'_> {
             found.others.retain(|one| one.kind != FindingKind::WitnessFull);
         }
         if found.kind == FindingKind::WitnessFull {
-            let replacement = if absent.iter().any(|member| member.maintenance) {
-                ""
-            } else {
-                " let a new machine join instead (`holdfast cluster token`),"
-            };
-            found.action = format!(
-                "Bring back {},{replacement} or give the witness more room. Otherwise run `holdfast recover`, which \
-                 accepts single copies.",
-                self.names_of(&absent)
-            );
+            let is_replaceable = absent.iter().all(|member| !member.maintenance);
+            let replacement = Step::Supply(Hardware::Machines { count: 1 }, names(&absent));
+            found.advice = Advice::first([Step::BringBack(Revival::ByName(self.names_of(&absent)), names(&absent))])
+                .otherwise(is_replaceable.then_some(replacement))
+                .otherwise([Step::EnlargeWitness])
+                .otherwise([Step::Recover(Purpose::AcceptSingleCopies)]);
         }
         // The step is never due, because the other ways cost no copy, and a script must not take it as a routine.
         HealthDiagnosis {
-            action_in_recovery: None,
+            advice_in_recovery: None,
             plan: Some(self.single_copy_plan(&absent)),
             is_ready: false,
             ..found
@@ -113,14 +113,15 @@ impl ClusterHealth<'_> {
     }
 
     fn single_copy_plan(&self, absent: &[&MemberStatus]) -> RecoveryPlan {
-        let summary = format!(
-            "Accept large writes with a single copy until the return of {}.",
-            self.names_of(absent)
-        );
         let change = Some(ChangeRequest::default());
         RecoveryPlan {
-            uncovered: absent.iter().map(|member| member.name.clone()).collect(),
-            ..self.plan(RecoveryStep::AcceptSingleCopies, summary, absent, change)
+            uncovered: names(absent),
+            ..self.plan(
+                RecoveryStep::AcceptSingleCopies,
+                Effect::AcceptSingleCopies,
+                absent,
+                change,
+            )
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Findings about spare disks, each with the command that gives it data at once.
 
+use holdfast_client::types::advice::Advice;
 use std::collections::BTreeMap;
 
 use holdfast_client::shell_quote::quote;
@@ -8,7 +9,8 @@ use holdfast_core::types::member::state::MemberState;
 use holdfast_node::founding::same_address;
 use holdfast_objects::server::MemberStatus;
 
-use super::finding::RECOVER;
+use super::recovery::RECOVER;
+use super::steps::{Purpose, Step};
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::layout_change::member_names;
 
@@ -25,7 +27,7 @@ impl ClusterHealth<'_> {
                     1 => format!("The new disk {new} is a spare, and can take the place of {old}."),
                     _ => format!("The new disks {new} are spares, and can take the places of {old}."),
                 },
-                advice: RECOVER.to_owned(),
+                advice: Advice::first([RECOVER]),
             });
         }
         // A witness is added together with the other spares, so that the data move only once.
@@ -47,7 +49,7 @@ impl ClusterHealth<'_> {
             findings.push(HealthFinding {
                 kind: FindingKind::DiskUnused,
                 text,
-                advice: format!("run `holdfast cluster add {arguments}`, or keep {them} for the next failure"),
+                advice: format!("run `holdfast cluster add {arguments}`, or keep {them} for the next failure").into(),
             });
         }
         findings
@@ -92,27 +94,27 @@ impl ClusterHealth<'_> {
     }
 
     /// How a command line must name this member: by its id if its name could mean something else.
-    pub(super) fn argument(&self, member: &MemberStatus) -> String {
+    fn argument(&self, member: &MemberStatus) -> String {
         let namesakes = self.view.members.iter().filter(|other| other.name == member.name);
         if namesakes.count() > 1 || member.name.starts_with('-') || member.name.starts_with("host:") {
             member.id.to_string()
         } else {
-            quote(&member.name)
+            member.name.clone()
         }
     }
 
     /// How to add spares. A witness changes the cluster's shape, which only the preview of `cluster add` describes.
-    pub(super) fn adding_action(&self, spares: &[&MemberStatus]) -> String {
+    pub(super) fn adding_step(&self, spares: &[&MemberStatus]) -> Step {
         if spares.iter().any(|spare| self.layout.is_witness(spare.id)) {
-            let arguments = self.arguments(spares);
-            format!("Run `holdfast cluster add {arguments}`, which first shows what changes.")
+            Step::AddSpares(spares.iter().map(|spare| self.argument(spare)).collect())
         } else {
-            "Run `holdfast recover`, which gives the spares their share.".to_owned()
+            Step::Recover(Purpose::AddSpares)
         }
     }
 
+    /// The members as words of a shell's command line.
     pub(super) fn arguments(&self, members: &[&MemberStatus]) -> String {
-        Vec::from_iter(members.iter().map(|member| self.argument(member))).join(" ")
+        Vec::from_iter(members.iter().map(|member| quote(&self.argument(member)))).join(" ")
     }
 
     /// The spare disks that could be added. A second witness can only replace the first.

@@ -66,6 +66,8 @@ struct Story {
     disks_per_host: Option<u64>,
     /// How many of the members, counted from the last, are spares.
     spares: usize,
+    /// The host of all spares, in place of the one that follows from their numbers.
+    host_of_spares: Option<&'static str>,
     idle: Vec<ReportedDisk>,
     /// The default erasure code with which the test cluster was founded.
     code: Option<Code>,
@@ -95,6 +97,7 @@ impl Story {
             is_settled: false,
             disks_per_host: None,
             spares: 0,
+            host_of_spares: None,
             idle: Vec::new(),
             code: None,
             has_raised_default: false,
@@ -141,7 +144,10 @@ impl Story {
             is_witness: member.is_witness,
         });
         let mut members = Vec::from_iter(members);
-        let spares = members.split_off(members.len() - self.spares);
+        let mut spares = members.split_off(members.len() - self.spares);
+        if let Some(host) = self.host_of_spares {
+            spares.iter_mut().for_each(|spare| host.clone_into(&mut spare.host));
+        }
         let mut layout = match self.disks_per_host {
             Some(_) => Layout::of_disks(members, 6),
             None => Layout::new(members, 6),
@@ -235,7 +241,7 @@ fn a_file_system_without_a_size_is_named() {
         "reports no size on node-2 and node-3, so no reserve is kept",
     );
     let found = story.judge().diagnosis.unwrap();
-    assert!(found.kind == FindingKind::DiskSizeUnknown && found.action.contains("ext4"));
+    assert!(found.kind == FindingKind::DiskSizeUnknown && found.action().contains("ext4"));
 }
 
 #[test]
@@ -255,7 +261,7 @@ fn members_of_a_refused_release_are_to_be_upgraded_and_not_removed() {
         }
         let found = story.judge().diagnosis.unwrap();
         assert_eq!(found.problem, problem);
-        assert!(found.action.contains("install this release"), "{}", found.action);
+        assert!(found.action().contains("install this release"), "{}", found.action());
         assert!(found.plan.is_none() && found.others.is_empty());
     }
 }
@@ -665,7 +671,7 @@ fn the_advice_on_failing_requests_fits_their_cause() {
     (1..=3).for_each(|number| full.report(number).is_full = true);
     let down = Story::of(3).down(2, 5).down(3, 5);
     for (story, named, omitted) in [(full, "cluster free-space", "start"), (down, "start", "disks")] {
-        let advice = story.judge().findings.remove(0).advice;
+        let advice = story.judge().findings.remove(0).advice.text();
         assert!(advice.contains(named) && !advice.contains(omitted), "{advice}");
     }
 }

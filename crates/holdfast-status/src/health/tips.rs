@@ -28,7 +28,7 @@ impl HealthSummary {
             matches!(one.kind, DiskUnused | AllNodesNeeded | SingleCopy)
         });
         optional
-            .map(|one| format!("{} {}", one.text, sentence(&one.advice)))
+            .map(|one| format!("{} {}", one.text, sentence(&one.advice.text())))
             .chain(zone_advice(layout))
             .chain(self.member_tips.iter().cloned())
             .chain(auto_advice(layout).map(|why| format!("{why} Run `holdfast cluster erasure auto`.")))
@@ -56,7 +56,7 @@ impl ClusterHealth<'_> {
         }
         let tip = |(host, marked): (&str, Vec<&MemberStatus>)| {
             let (verb, argument) = match marked[..] {
-                [one] => ("runs, but is", self.argument(one)),
+                [one] => ("runs, but is", self.arguments(&[one])),
                 _ => ("run, but are", quote(&format!("host:{host}"))),
             };
             format!(

@@ -14,6 +14,7 @@ use holdfast_core::types::storage::witness_reserve_bytes;
 use holdfast_objects::server::MemberStatus;
 
 use super::outage::Outage;
+use super::standard_advice::waiting;
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::layout_change::{member_names, settings_in};
 use crate::wording::{bytes_text, duration_text, join_names};
@@ -26,11 +27,6 @@ const WARNED_WITHIN_S: u64 = 86_400;
 const WARNED_BELOW_DIVISOR: u64 = 10;
 /// The longest forecast of how long the room lasts. The rate of some minutes says nothing about a longer time.
 const FORECAST_S_MAX: u64 = 365 * 86_400;
-
-/// The advice if too few members would be left beside the witness, and no majority can admit new ones.
-pub(super) const WITNESS_ALONE: &str = "Otherwise copy each disk of a server to a new one. The witness is no home of \
-                                        large objects, and cannot go on without a server: if both are lost, restore a \
-                                        backup into a new cluster, and run `holdfast salvage OLD_DISK`. Erase nothing.";
 
 const MORE_ROOM: &str = "enlarge the witness's disk, or replace it by a larger witness (`holdfast cluster replace`)";
 
@@ -161,7 +157,7 @@ impl ClusterHealth<'_> {
             return (!self.is_only_metadata_full(witness)).then(|| HealthFinding {
                 kind: FindingKind::DiskFull,
                 text: format!("The witness {name} has no room for records: it refuses new data."),
-                advice: format!("{MORE_ROOM}, or delete unneeded small objects"),
+                advice: format!("{MORE_ROOM}, or delete unneeded small objects").into(),
             });
         }
         match self.witness_room_bytes() {
@@ -171,7 +167,7 @@ impl ClusterHealth<'_> {
                     self.names_of(&covered)
                 ));
                 if covered.iter().any(|member| member.up) {
-                    finding.advice = format!("free space on the server, or {MORE_ROOM}");
+                    finding.advice = format!("free space on the server, or {MORE_ROOM}").into();
                 }
                 Some(finding)
             }
@@ -195,7 +191,7 @@ impl ClusterHealth<'_> {
                 "The witness {} has no room to stand in for a server, and {for_records} left for records.",
                 witness.name
             ),
-            advice,
+            advice: advice.into(),
         }
     }
 
@@ -251,7 +247,7 @@ impl ClusterHealth<'_> {
             text: format!("Beside a witness, small objects have 3 copies and large ones 2, also in {names}."),
             advice: "lower the copies of those buckets to 3, or make the witness a full member (`holdfast cluster set \
                      NAME --witness off`)"
-                .to_owned(),
+                .into(),
         })
     }
 
@@ -262,7 +258,7 @@ impl ClusterHealth<'_> {
             return Some(finding);
         }
         if finding.kind == FindingKind::Strays {
-            "nothing: the extra copies go once both servers have theirs".clone_into(&mut finding.advice);
+            finding.advice = waiting("nothing: the extra copies go once both servers have theirs");
         }
         self.away_server().is_empty().then_some(finding)
     }

@@ -88,8 +88,8 @@ fn cluster_status(backend: &Backend, view: &ClusterView, health: &HealthSummary)
 pub fn diagnosis_json(health: &HealthSummary) -> Option<Diagnosis> {
     let (found, mut json) = (health.diagnosis.as_ref()?, Diagnosis::default());
     (json.kind, json.level) = (found.kind.name().into(), health.level().name().into());
-    (json.problem, json.risk, json.action) = (found.problem.clone(), found.risk.clone(), found.action.clone());
-    json.next = found.action.clone().into();
+    (json.problem, json.risk, json.action) = (found.problem.clone(), found.risk.clone(), found.action());
+    json.next = found.advice.clone();
     (json.recoverable, json.has_proposal) = (found.is_ready, found.plan.is_some());
     json.others = found.others.iter().map(finding_json).collect();
     Some(json)
@@ -100,7 +100,7 @@ fn finding_json(finding: &HealthFinding) -> FindingJson {
         kind: finding.kind.name().into(),
         level: finding.kind.level().name().into(),
         message: finding.text.clone(),
-        what_to_do: finding.advice.clone(),
+        what_to_do: finding.advice.text(),
     }
 }
 

@@ -30,12 +30,11 @@ use crate::rest::{App, By, RestState};
 pub(crate) async fn propose(State(app): App, caller: By) -> ApiResult<SortedJson<Recovery>> {
     caller.require_operator()?;
     app.backend.require_node("recovery")?;
-    let (_, health) = app.watch.state().current_health().await;
-    let mut diagnosis = diagnosis_json(&health);
-    let awaited = (health.diagnosis.as_ref()).and_then(|found| found.action_in_recovery.clone());
-    if let Some((shown, action)) = diagnosis.as_mut().zip(awaited) {
-        shown.action = action;
+    let (_, mut health) = app.watch.state().current_health().await;
+    if let Some(found) = &mut health.diagnosis {
+        found.adapt_to_recovery();
     }
+    let diagnosis = diagnosis_json(&health);
     let proposal = match health.diagnosis.and_then(|diagnosis| diagnosis.plan) {
         Some(chosen) => Some(previewed(&app, chosen).await?),
         None => None,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_client::field;
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::cluster::{ClusterJson, FindingJson, HealthVerdict, MemberJson};
-use holdfast_client::types::recovery::ClusterGuidance;
+use holdfast_client::types::recovery::{ClusterGuidance, Diagnosis};
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::print::{Printer, escape_control};
@@ -68,7 +68,18 @@ pub(super) fn print(
         Some(worst) => Failure::new(&worst.message, &worst.what_to_do),
         None => Failure::new(&cluster.sentence, "see `holdfast cluster members`"),
     };
-    Err(failure.exit(exit))
+    let diagnosis = guidance_of(cluster).and_then(|guidance| guidance.diagnosis);
+    Err(with_advice_of(diagnosis.as_ref(), failure).exit(exit))
+}
+
+/// Gives a failure the status's advice, so that no command contradicts the line `Do`.
+pub(super) fn with_advice_of(diagnosis: Option<&Diagnosis>, failure: Failure) -> Failure {
+    match diagnosis {
+        None => failure,
+        // A node before release 0.6.0 sends only the sentence.
+        Some(found) if found.next.ways.is_empty() => failure.with_advice(&found.action),
+        Some(found) => failure.with_steps(found.next.clone()),
+    }
 }
 
 /// The diagnosis and tips in a cluster's status, or `None` from a node of a release before 0.4.0.

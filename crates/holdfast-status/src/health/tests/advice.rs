@@ -9,7 +9,7 @@ use super::disks::swapped;
 use super::recovery::machine;
 use super::{DAY_S, NOW_MS, Story};
 use crate::health::HealthLevel::Good;
-use crate::health::recovery::RecoveryStep::{Add, Admit, Remove, Replace};
+use crate::health::proposal::RecoveryStep::{Add, Admit, Remove, Replace};
 use crate::health::report::ReturnReport;
 use crate::health::{FindingKind, raise_unrecorded_backup};
 
@@ -100,7 +100,9 @@ fn recover_names_the_hardware_that_it_waits_for() {
             "until you let a new machine join (`holdfast cluster token`).",
         ),
     ] {
-        let action = story.diagnosis().action_in_recovery.unwrap();
+        let mut found = story.diagnosis();
+        found.adapt_to_recovery();
+        let action = found.action();
         assert!(action.ends_with(ending) && !action.contains("recover"), "{action}");
     }
     let mut marked = swapped(&[2]).with_photos();

@@ -7,7 +7,7 @@ use holdfast_core::types::member::facts::{Hinted, Trust};
 use super::disks::swapped;
 use super::{Story, facts};
 use crate::health::PieceReport;
-use crate::health::recovery::RecoveryStep;
+use crate::health::proposal::RecoveryStep;
 use crate::health::report::{DamageReport, RegisterReport};
 
 fn promised_disks(story: &Story) -> u64 {
@@ -31,7 +31,7 @@ fn a_disk_that_cannot_read_what_others_may_lack_counts_as_lost() {
     assert_eq!(promised_disks(&story), 0);
     let diagnosis = story.judge().diagnosis.unwrap();
     assert_eq!(diagnosis.problem, "node-2 cannot read data that other nodes may lack.");
-    assert!(diagnosis.action.contains("`holdfast repair`"));
+    assert!(diagnosis.action().contains("`holdfast repair`"));
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn a_damaged_register_counts_as_lost_and_each_stall_has_a_remedy() {
             .judge()
             .diagnosis
             .unwrap()
-            .action
+            .action()
             .contains("`--disk-lost=give-up`")
     );
 
@@ -66,7 +66,7 @@ fn the_flag_for_lost_registers_is_not_advised_beside_an_incomplete_disk() {
     refilling.member(2).facts.insert(facts()).trust = Trust::Filling;
     for mut story in [refilling, Story::of(4).down(2, 60)] {
         story.report(1).registers = Some(RegisterReport::Lost);
-        assert!(story.judge().findings[0].advice.starts_with("first bring back"));
+        assert!(story.judge().findings[0].advice.text().starts_with("first bring back"));
     }
 }
 
@@ -89,7 +89,7 @@ fn damage_beyond_the_budget_needs_giving_up_after_every_harmless_step() {
     );
     assert!(found.risk.contains("`holdfast repair` lists") && !found.risk.contains("All requests work"));
     let steps = ["back", "copy each disk", "`holdfast salvage OLD_DISK`", "--give-up"];
-    assert!(steps.map(|step| found.action.find(step).unwrap()).is_sorted());
+    assert!(steps.map(|step| found.action().find(step).unwrap()).is_sorted());
     let plan = found.plan.unwrap();
     assert!(plan.step == RecoveryStep::GiveUp && plan.change.unwrap().give_up);
     assert!(plan.risks.concat().contains("`holdfast salvage OLD_DISK`"));
@@ -104,10 +104,10 @@ fn damaged_copies_count_without_a_code_and_a_single_node_hears_the_truth() {
         report.pieces.insert(PieceReport::default()).missing = 2;
         report.damage.insert(DamageReport::default()).is_lasting = is_lasting;
         assert_eq!(promised_disks(&story), 0);
-        story.judge().diagnosis.unwrap().action
+        story.judge().diagnosis.unwrap().action()
     };
-    assert!(action(3, false).ends_with("run `holdfast repair`."));
+    assert!(action(3, false).ends_with("run `holdfast repair` if it lasts for some minutes."));
     assert!(action(3, true).starts_with("Keep everything running"));
-    assert!(action(1, false).contains("restore them from a backup"));
+    assert!(action(1, false).contains("restore the lost objects from a backup"));
     assert!(action(1, true).starts_with("Stop the server, run `holdfast salvage '/srv/my data'`"));
 }

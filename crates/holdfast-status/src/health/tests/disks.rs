@@ -59,7 +59,12 @@ impl Story {
     #[track_caller]
     pub(super) fn advises(&self, kind: FindingKind, part: &str) {
         let findings = self.judge().findings;
-        let advice = &findings.iter().find(|finding| finding.kind == kind).unwrap().advice;
+        let advice = &findings
+            .iter()
+            .find(|finding| finding.kind == kind)
+            .unwrap()
+            .advice
+            .text();
         assert!(advice.contains(part), "{advice}");
     }
 }
@@ -161,7 +166,7 @@ fn a_killed_worker_points_to_memory_and_not_to_its_disk() {
     let mut story = Story::of_disks(12).failed(3);
     story.idle[0].disk.was_killed = true;
     story.advises(FindingKind::DiskFailed, "lack of memory");
-    let action = story.diagnosis().action;
+    let action = story.diagnosis().action();
     assert!(
         action.contains("restarts by itself") && !action.contains("cp -a"),
         "{action}"

@@ -100,8 +100,8 @@ fn a_full_disk_qualifies_the_sentence_and_spends_no_budget() {
 fn advice_goes_from_a_copy_over_fsck_to_giving_up() {
     let found = machine(6, 4, true).failed(1).failed(2).failed(3).diagnosis();
     let places =
-        ["`cp -a`", "fsck", "`holdfast salvage OLD_DISK`", "--give-up"].map(|step| found.action.find(step).unwrap());
-    assert!(places.is_sorted(), "{}", found.action);
+        ["`cp -a`", "fsck", "`holdfast salvage OLD_DISK`", "--give-up"].map(|step| found.action().find(step).unwrap());
+    assert!(places.is_sorted(), "{}", found.action());
     assert!(
         found.risk.starts_with("All large objects are unreadable, unless"),
         "{}",
@@ -143,5 +143,5 @@ fn a_node_whose_disk_hangs_need_not_be_started() {
         "{}",
         found.problem
     );
-    assert!(found.action.contains("Holdfast runs there"), "{}", found.action);
+    assert!(found.action().contains("Holdfast runs there"), "{}", found.action());
 }

@@ -30,7 +30,12 @@ fn space_held(garbage: GarbageStats, away_s: u64) -> String {
     });
     let mut findings = story.judge().findings.into_iter();
     let finding = findings.find(|one| one.kind == FindingKind::SpaceHeld).unwrap();
-    assert!(finding.advice.starts_with("start node-2, or run `holdfast recover`"));
+    assert!(
+        finding
+            .advice
+            .text()
+            .starts_with("start node-2, or run `holdfast recover`")
+    );
     finding.text
 }
 

@@ -9,7 +9,7 @@ use holdfast_core::types::member::state::MemberState;
 
 use super::disks::swapped;
 use super::{Story, facts};
-use crate::health::recovery::RecoveryStep::{self, Add, EndRefill, GiveUp, Remove, Replace, TakeOver};
+use crate::health::proposal::RecoveryStep::{self, Add, EndRefill, GiveUp, Remove, Replace, TakeOver};
 use crate::health::report::RegisterReport;
 use crate::health::{FindingKind, HealthDiagnosis};
 use crate::host_disks::IdleCause;
@@ -22,8 +22,8 @@ impl Story {
     #[track_caller]
     pub(super) fn proposes(&self, step: Option<RecoveryStep>, advice: &str) {
         let found = self.diagnosis();
-        assert_eq!(found.plan.map(|plan| plan.step), step, "{}", found.action);
-        assert!(found.action.contains(advice), "{}", found.action);
+        assert_eq!(found.plan.as_ref().map(|plan| plan.step), step, "{}", found.action());
+        assert!(found.action().contains(advice), "{}", found.action());
     }
 
     pub(super) fn with_photos(self) -> Self {
@@ -62,7 +62,7 @@ fn two_dead_disks_with_their_drives_take_under_80_words() {
             idle.disk.drive = Some(serde_json::from_str::<Drive>(drive).unwrap());
         }
         let found = story.diagnosis();
-        let text = format!("Problem: {} Risk: {} Do: {}", found.problem, found.risk, found.action);
+        let text = format!("Problem: {} Risk: {} Do: {}", found.problem, found.risk, found.action());
         assert!(
             text.split_whitespace().count() < 80 && found.others.is_empty(),
             "{text}"
@@ -171,7 +171,7 @@ fn refills_are_given_up_only_when_all_are_stuck() {
     story.report(2).is_refill_stuck = true;
     story.proposes(None, "Keep everything running");
     story.report(3).is_refill_stuck = true;
-    story.proposes(Some(EndRefill), "`--disk-lost=give-up`");
+    story.proposes(Some(EndRefill), "`holdfast recover --give-up`");
     story.member(1).facts.insert(facts()).trust = Trust::Filling;
     for number in 1..=3 {
         let report = story.report(number);

@@ -8,7 +8,7 @@ use holdfast_core::types::member::state::MemberState;
 
 use super::{NOW_MS, Story};
 use crate::health::HealthLevel::{Alarm, Good, Warning};
-use crate::health::recovery::RecoveryStep::{AcceptSingleCopies, Add, GiveUp, Remove, Replace};
+use crate::health::proposal::RecoveryStep::{AcceptSingleCopies, Add, GiveUp, Remove, Replace};
 use crate::health::{FindingKind, MoveReport, PieceReport};
 use crate::layout_change::protection_text;
 use crate::room::estimate_room;
@@ -264,7 +264,7 @@ fn a_full_witness_fails_large_writes_and_single_copies_are_offered() {
         story.mentions(Alarm, Degraded, &full);
         story.proposes(
             Some(AcceptSingleCopies),
-            "or give the witness more room. Otherwise run `holdfast recover`",
+            "Otherwise give the witness more room. Otherwise run `holdfast recover`",
         );
         let found = story.diagnosis();
         assert!(
@@ -290,7 +290,7 @@ fn a_full_witness_fails_large_writes_and_single_copies_are_offered() {
         (story.second_server()).for_each(|number| story.member(number as usize).maintenance = true);
         story.proposes(
             Some(AcceptSingleCopies),
-            &format!("Bring back {server}, or give the witness"),
+            &format!("Bring back {server}. Otherwise give the witness"),
         );
     }
 }
@@ -371,6 +371,21 @@ fn single_copies_are_counted_until_the_server_has_them() {
         story.report(1).single_copies = Some(1);
         story.without_server().finds(kind, "1 chunk has only one copy.");
     }
+}
+
+/// A spare disk of the first server was proposed as the second server's successor. That put both copies on one machine.
+#[test]
+fn a_spare_disk_of_the_other_server_replaces_no_server() {
+    let mut story = servers(Some(1)).with_spare(false).down(2, 600);
+    story.proposes(Some(Replace), "run `holdfast recover`");
+    story.host_of_spares = Some("a");
+    story.proposes(None, "let a new machine join");
+    let ways = story.diagnosis().advice.ways;
+    let kinds = Vec::from_iter(
+        ways.iter()
+            .map(|way| Vec::from_iter(way.steps.iter().map(|step| &*step.kind))),
+    );
+    assert_eq!(kinds, [vec!["bring_back"], vec!["add_machine", "recover"]]);
 }
 
 #[test]

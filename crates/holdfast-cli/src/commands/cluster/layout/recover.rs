@@ -94,7 +94,7 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
         if args.dry_run {
             return Ok(());
         }
-        require_consent(proposal, &args)?;
+        require_consent(&recovery, proposal, &args)?;
         let admits = proposal.step == ADMIT_STEP;
         let answer = if admits {
             rest.admit_returning_nodes(&proposal.id).await
@@ -225,7 +225,7 @@ fn proposal_text(recovery: &Recovery, proposal: &RecoveryProposal) -> String {
     Vec::from_iter(lines.map(|line| escape_control(&line).into_owned())).join("\n")
 }
 
-fn require_consent(proposal: &RecoveryProposal, args: &RecoverArgs) -> Result<(), Failure> {
+fn require_consent(recovery: &Recovery, proposal: &RecoveryProposal, args: &RecoverArgs) -> Result<(), Failure> {
     let admits = proposal.step == ADMIT_STEP;
     let warning = if proposal.gives_up {
         "this step may lose acknowledged writes for good"
@@ -236,15 +236,10 @@ fn require_consent(proposal: &RecoveryProposal, args: &RecoverArgs) -> Result<()
     } else {
         "this changes the cluster as shown"
     };
-    if proposal.gives_up && !args.give_up {
-        let advice = "bring back what is missing, copy its disks, or run `holdfast salvage OLD_DISK`; otherwise make a \
-                      backup, and run `holdfast recover --give-up`";
-        return Err(Failure::usage(warning, advice));
-    }
-    if admits && !args.admit && (args.yes || !can_ask()) {
-        let advice = "if its disk is only not mounted, mount it; if you have given it a new disk, run `holdfast recover \
-                      --admit`";
-        return Err(Failure::usage(warning, advice));
+    let lacks_flag = (proposal.gives_up && !args.give_up) || (admits && !args.admit && (args.yes || !can_ask()));
+    if lacks_flag {
+        let failure = Failure::usage(warning, "do what `holdfast cluster status` says");
+        return Err(status::with_advice_of(recovery.diagnosis.as_ref(), failure));
     }
     if args.yes {
         return Ok(());

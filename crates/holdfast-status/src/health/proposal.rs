@@ -1,0 +1,184 @@
+//! Describes the step that `holdfast recover` proposes: its id, its summary and its risks. `recovery.rs` chooses the step.
+
+use holdfast_client::types::layout::ChangeRequest;
+use holdfast_core::types::ids::NodeId;
+use holdfast_objects::server::MemberStatus;
+
+use super::ClusterHealth;
+use super::single_copies::SINGLE_COPY_RISKS;
+use crate::layout_change::{member_names, stamp_text};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RecoveryStep {
+    /// Spares take the places of dead members.
+    Replace,
+    /// Dead members are removed, and the remaining ones take over their partitions.
+    Remove,
+    /// Spares are added to make up for removed members, or to relieve full disks.
+    Add,
+    /// Nodes that have returned with an empty disk join as spares.
+    Admit,
+    /// The remaining half of a single machine's disks takes over from the lost half (rule T6).
+    TakeOver,
+    /// Dead members are removed, although they may hold the only copies of some writes.
+    GiveUp,
+    /// Members that cannot copy all their lost data back stop waiting, and serve with what they have (rule T7).
+    EndRefill,
+    /// New chunks get one copy while a server is away, because the witness has no room for the second (rule W3).
+    AcceptSingleCopies,
+}
+
+impl RecoveryStep {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Replace => "replace",
+            Self::Remove => "remove",
+            Self::Add => "add",
+            Self::Admit => "admit",
+            Self::TakeOver => "take_over",
+            Self::GiveUp => "give_up",
+            Self::EndRefill => "end_refill",
+            Self::AcceptSingleCopies => "accept_single_copies",
+        }
+    }
+
+    pub const fn gives_up(self) -> bool {
+        matches!(self, Self::GiveUp | Self::EndRefill)
+    }
+}
+
+#[derive(Debug)]
+pub struct RecoveryPlan {
+    /// The recovery proposal's id. It is equal on all nodes that propose the same action for the same members and
+    /// layout.
+    pub id: String,
+    pub step: RecoveryStep,
+    pub summary: String,
+    pub risks: Vec<String>,
+    /// The layout change to request, or `None` for [`RecoveryStep::EndRefill`] and [`RecoveryStep::Admit`].
+    pub change: Option<ChangeRequest>,
+    /// The nodes that [`RecoveryStep::Admit`] lets join.
+    pub admitted: Vec<NodeId>,
+    /// The names of the members for which `change` accepts single copies.
+    pub uncovered: Vec<String>,
+}
+
+/// What a proposal does to the members that it involves.
+#[derive(Clone, Copy)]
+pub(super) enum Effect<'a> {
+    /// Removes them. Each pair names one of them and the spare that takes its place.
+    Replace(&'a [(NodeId, NodeId)]),
+    TakeOver,
+    RemoveByForce,
+    RebuildCopies,
+    RelieveFullDisks,
+    GiveUpVotes,
+    /// Ends the refills of these members. The other involved members are absent.
+    EndRefills(&'a [&'a MemberStatus]),
+    Admit,
+    AcceptSingleCopies,
+}
+
+impl ClusterHealth<'_> {
+    pub(super) fn plan(
+        &self,
+        step: RecoveryStep,
+        effect: Effect<'_>,
+        involved: &[&MemberStatus],
+        mut change: Option<ChangeRequest>,
+    ) -> RecoveryPlan {
+        let stamp = stamp_text(self.layout.stamp());
+        let content = serde_json::json!([self.view.cluster, stamp, step.name(), ids(involved), change]);
+        if let Some(change) = &mut change {
+            change.based_on = Some(stamp);
+        }
+        RecoveryPlan {
+            id: blake3::hash(content.to_string().as_bytes()).to_hex().to_string(),
+            step,
+            summary: self.summary_of(effect, involved),
+            risks: self.risks_of(step),
+            change,
+            admitted: Vec::new(),
+            uncovered: Vec::new(),
+        }
+    }
+
+    fn summary_of(&self, effect: Effect<'_>, involved: &[&MemberStatus]) -> String {
+        let (names, noun) = (self.names_of(involved), self.members_noun());
+        match effect {
+            Effect::Replace([]) => format!("Remove {names}, and rebuild on the other {noun}."),
+            Effect::Replace(pairs) => {
+                let new = member_names(self.layout, pairs.iter().map(|(_, new)| *new));
+                format!("Replace {names} by {new}.")
+            }
+            Effect::TakeOver => {
+                format!("Go on without {names}, rebuild on what is mounted there now, and accept writes again.")
+            }
+            Effect::RemoveByForce => format!("Remove {names} without a majority. New {noun} can join afterwards."),
+            Effect::RebuildCopies => format!("Rebuild the missing copies on {names}."),
+            Effect::RelieveFullDisks => format!("Move data from the full disks to {names}."),
+            Effect::GiveUpVotes => format!("Finish the rebuild without the votes of {names}."),
+            Effect::EndRefills(stuck) => format!("Let {} serve with the data that are left.", self.names_of(stuck)),
+            Effect::Admit => {
+                let addresses = Vec::from_iter(involved.iter().map(|dead| dead.address.as_str())).join(", ");
+                format!("Admit what runs at {addresses}, to take the place of {names}.")
+            }
+            Effect::AcceptSingleCopies => {
+                format!("Accept large writes with a single copy until the return of {names}.")
+            }
+        }
+    }
+
+    /// The standard warnings for a recovery action. The REST route appends those of the layout change's preview.
+    fn risks_of(&self, step: RecoveryStep) -> Vec<String> {
+        use RecoveryStep::{GiveUp, Remove, Replace, TakeOver};
+        let is_removal = matches!(step, Replace | Remove | TakeOver | GiveUp);
+        let damaged = self.damage_beyond_budget().filter(|_| is_removal).map(|names| {
+            format!(
+                "Other disks have damage, of which the missing ones may hold the last good copy: {names}. `holdfast \
+                 repair` lists the objects."
+            )
+        });
+        let risks: &[&str] = match step {
+            RecoveryStep::Add => &[],
+            RecoveryStep::AcceptSingleCopies => SINGLE_COPY_RISKS,
+            RecoveryStep::Admit => &[
+                "It has proved the cluster secret, and gets all keys of the cluster. Go on only if you have given that \
+                 machine a new disk.",
+            ],
+            RecoveryStep::Replace | RecoveryStep::Remove | RecoveryStep::TakeOver if damaged.is_some() => {
+                &["Keep the old disks: `holdfast salvage OLD_DISK` saves from them what `holdfast repair` finds lost."]
+            }
+            RecoveryStep::Replace | RecoveryStep::Remove => &[
+                "No acknowledged write is lost.",
+                "Keep the old disks for `holdfast salvage OLD_DISK` until `holdfast repair` finds nothing lost.",
+            ],
+            RecoveryStep::TakeOver => &[
+                "No acknowledged write is lost, unless the missing disks have run without these, or these come from \
+                 a snapshot.",
+                "Keep the old disks for `holdfast salvage OLD_DISK` until you know that no object is missing.",
+            ],
+            RecoveryStep::GiveUp => &[
+                "Writes that only the missing disks hold are lost, and nobody can list them all.",
+                "Keep the old disks, which may hold the last copies: `holdfast salvage OLD_DISK` can still save those.",
+            ],
+            RecoveryStep::EndRefill => &[
+                "Writes that no running disk has are lost for good, even locked versions.",
+                "Where only old records are left, deleted objects may return.",
+            ],
+        };
+        let backup = step.gives_up().then(|| {
+            let last = self.backup_text();
+            format!("{last} First save what is left: `holdfast backup create ARCHIVE --key-file FILE`.")
+        });
+        let fixed = risks.iter().map(|risk| (*risk).to_owned());
+        damaged.into_iter().chain(fixed).chain(backup).collect()
+    }
+}
+
+/// The members' ids, sorted so that every node makes the same request.
+pub(super) fn ids(members: &[&MemberStatus]) -> Vec<String> {
+    let mut ids = Vec::from_iter(members.iter().map(|member| member.id.to_string()));
+    ids.sort_unstable();
+    ids
+}

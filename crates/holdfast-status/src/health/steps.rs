@@ -1,0 +1,242 @@
+//! The steps that the status can ask of an operator, and their wording.
+//!
+//! The other modules decide which steps to advise, in which order. Only this one says how a step reads and which command
+//! it runs, so the sentence and the fields of `--json` come from one value.
+
+use holdfast_client::types::advice::AdviceStep;
+
+/// The caution of all advice that may end in giving up (promise P14).
+pub(super) const ERASE_NOTHING: &str = "Erase nothing.";
+
+/// The caution of advice while no server is left beside the witness.
+pub(super) const WITNESS_ALONE: &str = "The witness is no home of large objects, and cannot go on without a server.";
+
+/// The caution of advice to wait for hardware while the disks fill up.
+pub(super) const SPACE_IS_LOW: &str =
+    "Space is low, and deletions free none until then: the command also works without new hardware.";
+
+/// Names of members.
+pub(super) type Names = Vec<String>;
+
+#[derive(Clone, Debug)]
+pub(super) enum Step {
+    BringBack(Revival, Names),
+    /// Mount the disks of nodes that run with an empty data directory.
+    MountData(Names),
+    /// Check disks that hang, whose members serve again by themselves.
+    CheckHungDisks(Names),
+    /// Copy disks that have failed, and put the copies in their places.
+    CopyFailedDisks(Names),
+    Fsck(Names),
+    /// Copy the disks of members that cannot be brought back.
+    CopyDisks(Names),
+    /// Put newer data back in the place of old copies.
+    PutNewerDataBack(Names),
+    Supply(Hardware, Names),
+    /// [`Self::Supply`] for an operator who has run `holdfast recover` too early.
+    AwaitSupply(Hardware, Names),
+    EnlargeWitness,
+    MakeRoomOn(String),
+    Wait(Awaited),
+    Recover(Purpose),
+    Admit,
+    GiveUp,
+    /// Add spares, given as the arguments that name them.
+    AddSpares(Vec<String>),
+    BackUp,
+    Repair,
+    SalvageOldDisk,
+    /// Mend the store of a single node at this path.
+    Mend(String),
+    SalvageAsLastCopy,
+    StopServer,
+    StartServer,
+    StopAll,
+    StartAll,
+    /// Restore the objects that `holdfast repair` lists.
+    RestoreObjects,
+    DeleteObjects,
+    RestoreCluster,
+    /// Remove what keeps a take-over from replacing a disk, as the autopilot describes it.
+    RemoveObstacle(String),
+}
+
+/// How members that are down may be brought back.
+#[derive(Clone, Debug)]
+pub(super) enum Revival {
+    StartHoldfast,
+    CheckMetadataDevice,
+    CheckDisk,
+    /// The host runs, and only these disks are out.
+    Disks,
+    /// The problem does not name the members, so the step must.
+    ByName(String),
+    EndMaintenance(String),
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Hardware {
+    Machines {
+        count: usize,
+    },
+    Witness,
+    /// Empty disks at the paths of dead ones. `places` is `None` if those are all the disks that the problem names.
+    Disks {
+        count: usize,
+        places: Option<String>,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Awaited {
+    ConfirmedFailure,
+    Refill,
+    NewDisks,
+    AdmittedNodes,
+    AutomaticRebuild,
+    TakeOver,
+}
+
+/// What `holdfast recover` will do, if the advice must say that.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Purpose {
+    Unsaid,
+    RebuildOnOthers,
+    AddSpares,
+    AcceptSingleCopies,
+}
+
+impl From<Step> for AdviceStep {
+    fn from(step: Step) -> Self {
+        let by_hand = |kind, text: &str| Self::new(kind, text);
+        match step {
+            Step::BringBack(how, names) => Self::new("bring_back", how.text(names.len())).of_members(names),
+            Step::MountData(names) => {
+                let text = "if the data are only not mounted there, mount the disk, and restart the node";
+                by_hand("mount_disk", text).of_members(names)
+            }
+            Step::CheckHungDisks(names) => {
+                let text =
+                    "check the disk and the kernel's log. Holdfast runs there, and serves again once the disk answers";
+                by_hand("check_disk", text).of_members(names)
+            }
+            Step::CopyFailedDisks(names) => {
+                let text = match names.len() {
+                    1 => "copy what is readable to a new disk (`cp -a`), mount that there, and restart",
+                    _ => "copy what is readable to new disks (`cp -a`), mount those there, and restart",
+                };
+                by_hand("copy_disks", text).of_members(names)
+            }
+            Step::Fsck(names) => by_hand("fsck", "try fsck").of_members(names),
+            Step::CopyDisks(names) => by_hand("copy_disks", "copy each disk to a new one").of_members(names),
+            Step::PutNewerDataBack(names) => {
+                by_hand("put_newer_data_back", "put the newer data back if they exist").of_members(names)
+            }
+            Step::Supply(hardware, names) => Self::new(hardware.kind(), hardware.text()).of_members(names),
+            Step::AwaitSupply(hardware, names) => {
+                let text = format!("there is nothing to do until you {}", hardware.text());
+                Self::new(hardware.kind(), text).of_members(names)
+            }
+            Step::EnlargeWitness => by_hand("make_room", "give the witness more room"),
+            Step::MakeRoomOn(name) => Self::new("make_room", format!("free space on {name}")).of_members([name]),
+            Step::Wait(awaited) => by_hand("wait", awaited.text()),
+            Step::Recover(purpose) => Self::run("recover", ["recover"]).followed_by(purpose.text()),
+            Step::Admit => Self::run("admit", ["recover", "--admit"]),
+            Step::GiveUp => Self::run("give_up", ["recover", "--give-up"]),
+            Step::AddSpares(spares) => {
+                let arguments = ["cluster".to_owned(), "add".to_owned()].into_iter().chain(spares);
+                Self::run("add", arguments).followed_by(", which first shows what changes")
+            }
+            Step::BackUp => {
+                let mut step = Self::run("back_up", ["backup", "create", "ARCHIVE", "--key-file", "FILE"]);
+                "make a backup".clone_into(&mut step.text);
+                step
+            }
+            Step::Repair => Self::run("repair", ["repair"]),
+            Step::SalvageOldDisk => Self::run("salvage", ["salvage", "OLD_DISK"]),
+            Step::Mend(path) => Self::run("salvage", ["salvage", &path]).of_paths([path]),
+            Step::SalvageAsLastCopy => Self::run("salvage_as_last_copy", ["salvage", "DIR", "--as-last-copy"])
+                .followed_by(" on each data directory"),
+            Step::StopServer => by_hand("stop", "stop the server"),
+            Step::StartServer => by_hand("start", "start it again"),
+            Step::StopAll => by_hand("stop", "stop every server"),
+            Step::StartAll => by_hand("start", "start them again"),
+            Step::RestoreObjects => by_hand(
+                "restore_objects",
+                "restore the lost objects from a backup (`holdfast repair` lists them)",
+            ),
+            Step::DeleteObjects => by_hand("delete_objects", "delete them"),
+            Step::RestoreCluster => by_hand("restore_cluster", "restore a backup into a new cluster"),
+            Step::RemoveObstacle(obstacle) => Self::new(
+                "other",
+                format!("the take-over cannot replace {obstacle}. Remove that obstacle, or mount another disk there"),
+            ),
+        }
+    }
+}
+
+impl Revival {
+    fn text(&self, count: usize) -> String {
+        match self {
+            Self::StartHoldfast => "start Holdfast there if you can".to_owned(),
+            Self::CheckMetadataDevice => {
+                "check the machine and its metadata device, and start Holdfast if you can".to_owned()
+            }
+            Self::CheckDisk => "check the disk, and start Holdfast there if you can".to_owned(),
+            Self::Disks if count == 1 => "bring it back if you can".to_owned(),
+            Self::Disks => "bring them back if you can".to_owned(),
+            Self::ByName(names) => format!("bring back {names}"),
+            Self::EndMaintenance(names) => format!("first start {names}, or end the maintenance there"),
+        }
+    }
+}
+
+impl Hardware {
+    const fn kind(&self) -> &'static str {
+        match self {
+            Self::Machines { .. } => "add_machine",
+            Self::Witness => "add_witness",
+            Self::Disks { .. } => "mount_empty_disk",
+        }
+    }
+
+    fn text(&self) -> String {
+        let join = |what: &str| format!("let {what} join (`holdfast cluster token`)");
+        match self {
+            Self::Machines { count: 1 } => join("a new machine"),
+            Self::Machines { .. } => join("new machines"),
+            Self::Witness => join("a new machine with --witness"),
+            Self::Disks { count, places } => {
+                let disks = if *count == 1 { "an empty disk" } else { "empty disks" };
+                match places {
+                    Some(places) => format!("mount {disks} at {places}"),
+                    None => format!("mount {disks} there"),
+                }
+            }
+        }
+    }
+}
+
+impl Awaited {
+    const fn text(self) -> &'static str {
+        match self {
+            Self::ConfirmedFailure => "wait a few seconds until the failure is confirmed",
+            Self::Refill => "wait until the refill has ended",
+            Self::NewDisks => "wait until each new disk has joined",
+            Self::AdmittedNodes => "wait until each admitted node has joined",
+            Self::AutomaticRebuild => "the rebuild starts by itself within a minute",
+            Self::TakeOver => "keep empty disks mounted there. They join and are filled by themselves",
+        }
+    }
+}
+
+impl Purpose {
+    const fn text(self) -> &'static str {
+        match self {
+            Self::Unsaid => "",
+            Self::RebuildOnOthers => ", which rebuilds on the other disks",
+            Self::AddSpares => ", which gives the spares their share",
+            Self::AcceptSingleCopies => ", which accepts single copies",
+        }
+    }
+}
