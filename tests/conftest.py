@@ -22,6 +22,7 @@ def pytest_addoption(parser):
     group = parser.getgroup("holdfast")
     group.addoption("--binary", metavar="FILE", help="the program to test, instead of the last build in target/debug or target/checked")
     group.addoption("--old-binary", metavar="FILE", help="a build of the last release, instead of the one in target/releases")
+    group.addoption("--binary-0-4", metavar="FILE", help="the same for release 0.4.0")
     group.addoption("--binary-0-3", metavar="FILE", help="the same for release 0.3.0")
     group.addoption("--native-binary", metavar="FILE", help="the program for the servers beside a witness whose --binary is emulated")
     group.addoption("--only", metavar="NAME", action="append", help="run the script of this name, or the tests of test_NAME.py")
@@ -54,7 +55,7 @@ def is_script(item):
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     for item in items:
-        if {"old_binary", "binary_0_3"} & set(item.fixturenames):
+        if {"old_binary", "binary_0_4", "binary_0_3"} & set(item.fixturenames):
             item.add_marker("old_release")
     if only := config.getoption("only"):
         names = {short_name(item) for item in items}

@@ -434,11 +434,11 @@ def test_a_replica_takes_no_copy_of_the_key_but_shows_its_own_past(site, new_sit
 
 @soak
 @one_node
-def test_a_gateway_of_the_last_release_refuses_the_key(site, old_binary):
+def test_a_gateway_of_release_0_4_refuses_the_key(site, binary_0_4):
     request = request_at(wrecked(site))
     key = site.rest("POST", "/v1/keys", request)
     plain, temporary = site.rest("POST", "/v1/keys", {}), temporary_key(site.cluster.s3_endpoints[0], key)
-    with Site(old_binary, site.cluster, site.work).gateway() as endpoint:
+    with Site(binary_0_4, site.cluster, site.work).gateway() as endpoint:
         for method, path in [("GET", "/"), ("GET", f"/{BUCKET}"), ("GET", f"/{BUCKET}/changed"), ("PUT", f"/{BUCKET}/kept")]:
             assert status_at(endpoint, plain, method, path) == 200
             assert min(status_at(endpoint, one, method, path) for one in (key, temporary)) >= 400, path

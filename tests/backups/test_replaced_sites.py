@@ -196,11 +196,11 @@ def test_the_operator_decides_about_a_marker_that_may_not_have_arrived(sites, mi
 
 @soak
 @pytest.mark.cluster(nodes=1, settings=["unsafe_lifecycle_day_s=10", "message_life_ms=1000"])
-def test_the_move_of_side_records_overrides_no_tags_of_the_replica(sites, old_binary):  # noqa: F811
+def test_the_move_of_side_records_overrides_no_tags_of_the_replica(sites, binary_0_4):  # noqa: F811
     """The move was queued like a client's change, so a failback reverted what clients had retagged at the replica."""
     a, b = sites.a, sites.b
-    # Only an earlier release still writes side records, and only in a bucket that it has created.
-    with Site(old_binary, sites.first.cluster, sites.first.work).gateway() as gateway:
+    # Only a release up to 0.4.0 writes side records, and only in a bucket that it has created.
+    with Site(binary_0_4, sites.first.cluster, sites.first.work).gateway() as gateway:
         sites.first.s3(gateway).create_bucket(**PHOTOS)
         put(a, "photos", "k")
         sites.replicate()

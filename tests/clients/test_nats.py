@@ -303,10 +303,10 @@ def test_an_arn_of_nats_keeps_its_former_webhook_until_its_own_exists(site, new_
 
 
 @pytest.mark.soak
-def test_nats_waits_for_the_last_member_of_the_last_release(new_machine, work, binary, old_binary):
+def test_nats_waits_for_the_last_member_of_release_0_4(new_machine, work, binary, binary_0_4):
     def old_machine(host):
         machine = new_machine(host)
-        machine.binary = old_binary
+        machine.binary = binary_0_4
         return machine
 
     def upgrade(machine):

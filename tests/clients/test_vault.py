@@ -394,13 +394,13 @@ def test_a_backup_is_restored_without_vault(vault, new_site, work):
 
 
 @soak
-def test_the_move_waits_for_the_upgrade(vault, new_machine, old_binary, binary, work):
+def test_the_move_waits_for_the_upgrade(vault, new_machine, binary_0_4, binary, work):
     machines = [new_machine(host) for host in "abc"]
     (work / "secret").write_text(os.urandom(32).hex())
     flags = ["--cluster-of=3", f"--join={machines[0].node_address}", f"--cluster-secret-file={work / 'secret'}"]
     flags += as_flags(key_file(work, "key"))
     for machine in machines:
-        machine.binary = old_binary
+        machine.binary = binary_0_4
         machine.launch([work / machine.host], *flags)
     for machine in machines:
         machine.wait_for_members(3)

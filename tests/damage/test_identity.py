@@ -177,9 +177,9 @@ def test_a_removed_member_stays_removed_without_its_marker(site):
 
 
 @pytest.mark.soak
-def test_the_last_release_runs_in_between_and_its_changes_count(node, binary, old_binary):
+def test_release_0_4_runs_in_between_and_its_changes_count(node, binary, binary_0_4):
     node.change_keys_and_members(0)
-    node.machine.binary = old_binary
+    node.machine.binary = binary_0_4
     node.start()
     node.assert_is_served()
     node.machine.holdfast("secret", "replace", "certificates")

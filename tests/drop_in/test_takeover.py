@@ -149,11 +149,11 @@ def test_a_switch_with_white_space_stops_only_a_founding(host):
 
 
 @soak
-def test_an_upgrade_keeps_a_changed_password_with_white_space(host, old_binary):
+def test_an_upgrade_keeps_a_changed_password_with_white_space(host, binary_0_4):
     """The upgrade trimmed the password, took that for a change, and so locked all clients out."""
     link, padded = host.directory / "bin/minio", "another-long-password "
     new_binary = link.resolve()
-    for program, password in [(old_binary, PASSWORD), (old_binary, padded), (new_binary, padded), (new_binary, padded.strip())]:
+    for program, password in [(binary_0_4, PASSWORD), (binary_0_4, padded), (new_binary, padded), (new_binary, padded.strip())]:
         link.unlink()
         link.symlink_to(program)
         with host.serving(SERVER, ROOT_KEY | {"MINIO_ROOT_PASSWORD": password}, (USER, password)) as store:

@@ -52,7 +52,7 @@ def parse_options():
     elif options.smoke or options.light or options.scenario or options.unfenced or options.pace_s is not None:
         parser.error("--smoke, --light, --scenario, --unfenced and --pace-s need --availability")
     if options.witness and options.old:
-        parser.error("--witness has no upgrade, because the last release cannot found that shape")
+        parser.error("--witness has no upgrade")
     if options.minutes is None:
         options.minutes = availability.MINUTES if options.availability else FULL_MINUTES
     return options

@@ -131,9 +131,9 @@ def test_a_denial_by_the_tags_of_users_is_refused_everywhere(site, iam):
 
 
 @pytest.mark.soak
-def test_a_stored_restriction_that_cannot_be_enforced_loads_and_is_named(binary, old_binary, work):
-    with running(old_binary, work.parent, 1) as cluster:
-        site = Site(old_binary, cluster, work)
+def test_a_stored_restriction_that_cannot_be_enforced_loads_and_is_named(binary, binary_0_4, work):
+    with running(binary_0_4, work.parent, 1) as cluster:
+        site = Site(binary_0_4, cluster, work)
         fill_photos(site)
         add_holders(site, "ann")
         for method, path, body in ways_to_set(site, "ann"):
@@ -287,11 +287,11 @@ def test_the_console_judges_an_operator_by_its_address(site):
 
 
 @pytest.mark.soak
-def test_an_upgrade_binds_stored_service_accounts_and_keeps_version_ids(binary, old_binary, work):
+def test_an_upgrade_binds_stored_service_accounts_and_keeps_version_ids(binary, binary_0_4, work):
     """Release 0.4.0 has stored the translation of a key's policy without its Deny of STS, and has dated changes of tags.
     So the key still got temporary ones, and `v1` of a tagged policy was refused."""
-    with running(old_binary, work.parent, 1) as cluster:
-        site = Site(old_binary, cluster, work)
+    with running(binary_0_4, work.parent, 1) as cluster:
+        site = Site(binary_0_4, cluster, work)
         site.rest("PUT", "/v1/cluster/bucket-defaults", {"admin_apis": True})
         site.rest("PUT", "/v1/users/ann", {"policies": ["readwrite"]})
         no_sts = text(statement("Allow", "s3:*"), statement("Deny", "sts:AssumeRole"))
@@ -313,12 +313,12 @@ def test_an_upgrade_binds_stored_service_accounts_and_keeps_version_ids(binary, 
 
 
 @pytest.mark.soak
-def test_minios_conditions_on_versions_wait_for_the_last_upgrade(binary, old_binary, work):
+def test_minios_conditions_on_versions_wait_for_the_last_upgrade(binary, binary_0_4, work):
     """A node of 0.4.0 cannot translate them, and refused every request of the policy's holders."""
     guard = text(statement("Deny", "s3:DeleteObject", f"{PHOTOS}/*", Condition={"Null": {"s3:versionid": "false"}}))
     change = ("PUT", "policies/guard", {"allows": {"policy": guard}, "dialect": "minio"})
-    with running(old_binary, work.parent, 2) as cluster:
-        site = Site(old_binary, cluster, work)
+    with running(binary_0_4, work.parent, 2) as cluster:
+        site = Site(binary_0_4, cluster, work)
         site.binary = binary
         site.kill(0)
         site.restart_nodes()

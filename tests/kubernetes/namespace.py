@@ -12,7 +12,7 @@ from fixtures.manual import Shell
 from fixtures.programs import ROOT
 from kubelets import REGISTRY, wait_while
 
-VERSION, OLD_VERSION = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"], "0.4.0"
+VERSION, OLD_VERSION = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"], "0.5.0"
 
 
 class Namespace:

@@ -15,7 +15,7 @@ from kubelets import ZONES
 from namespace import OLD_VERSION, VERSION
 
 pytestmark = [pytest.mark.soak, pytest.mark.heavy, pytest.mark.alone, pytest.mark.timeout(2400)]
-OLD_COMMIT = "4244b1a"
+OLD_COMMIT = "a958bf4"
 MANUAL = blocks_by_heading("operate/helm.md")
 # CoreDNS may answer with a pod's old address for this long.
 DNS_CACHE_S = 30

@@ -16,10 +16,10 @@ SETTLED_S, GATE_S = 20, 10
 BODIES = {key: random.Random(key).randbytes(2 * MIB) for key in ("deleted", "kept", "replaced")}
 
 
-def test_an_absent_member_of_the_last_release_keeps_all_chunks(new_machine, work, binary, old_binary):
+def test_an_absent_member_of_release_0_4_keeps_all_chunks(new_machine, work, binary, binary_0_4):
     def old_machine(host):
         machine = new_machine(host)
-        machine.binary, machine.variables = old_binary, {"HOLDFAST_DEAD_WAIT_S": "1"}
+        machine.binary, machine.variables = binary_0_4, {"HOLDFAST_DEAD_WAIT_S": "1"}
         return machine
 
     def chunks(machines):

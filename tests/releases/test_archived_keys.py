@@ -61,7 +61,7 @@ def all_answers(site):
     return answers
 
 
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0"])
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0", "0.5.0"])
 def test_every_stored_key_gets_its_earlier_answers(binary, old_binary, work, release):
     archive = Path(__file__).with_name(f"{release}.tar.xz")
     with opened(old_binary, archive, work / "old") as site:

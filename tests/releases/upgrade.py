@@ -1,7 +1,7 @@
 """Upgrades three nodes and a gateway, as docs/operate/upgrade.md says.
 
-`cargo xtask upgrade` runs it. The old program is a release. Commits 4244b1a and 76c31b5 are upgraded node by node under
-load, and must work at every stage. Commits 636796c and a876baf are refused by the new program, and must lose nothing.
+`cargo xtask upgrade` runs it. The old program is a release. Commits a958bf4, 4244b1a and 76c31b5 are upgraded node by node
+under load, and must work at every stage. Commits 636796c and a876baf are refused by the new program, and must lose nothing.
 """
 
 import itertools

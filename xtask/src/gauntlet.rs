@@ -7,8 +7,10 @@ use crate::step::{Outcome, StepFailure};
 use crate::{faults, setup};
 use std::path::PathBuf;
 
-/// The commit of release 0.4.0.
-const LAST_RELEASE: &str = "4244b1a";
+/// The commit of release 0.5.0.
+const LAST_RELEASE: &str = "a958bf4";
+/// The commit of release 0.4.0, with which tests prove that features of 0.5.0 wait for the last member.
+pub const RELEASE_0_4: &str = "4244b1a";
 /// The commit of release 0.3.0, with which tests prove that features of 0.4.0 wait for the last member.
 pub const RELEASE_0_3: &str = "76c31b5";
 /// Options that are passed on as they are.
@@ -43,7 +45,7 @@ pub fn run(arguments: &[String]) -> Outcome {
     setup::run()?;
     let root = process::workspace_root();
     let given = |name| option_value(arguments, name).map(|path| root.join(path));
-    // The last release cannot found a cluster with a witness.
+    // Neither the recipes nor the run with a witness include an upgrade.
     let old = (!plays_recipes && !has_flag(arguments, "--no-upgrade") && !has_flag(arguments, "--witness"))
         .then(|| given("--from").map_or_else(last_release, Ok))
         .transpose()?;

@@ -319,9 +319,11 @@ fn eight_hosts() -> Outcome {
 
 fn upgrades() -> Outcome {
     let old_binary = format!("--old-binary={}", gauntlet::last_release()?.display());
+    let binary_0_4 = gauntlet::released_program(gauntlet::RELEASE_0_4)?;
+    let binary_0_4 = format!("--binary-0-4={}", binary_0_4.display());
     let binary_0_3 = gauntlet::released_program(gauntlet::RELEASE_0_3)?;
     let binary_0_3 = format!("--binary-0-3={}", binary_0_3.display());
-    pytest::soak(&["-m", "old_release", &old_binary, &binary_0_3])
+    pytest::soak(&["-m", "old_release", &old_binary, &binary_0_4, &binary_0_3])
 }
 
 fn install() -> Outcome {
