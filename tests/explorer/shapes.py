@@ -1,0 +1,38 @@
+"""The clusters on which sequences run.
+
+A shape with further parts, such as a key service, subclasses `World`, and names its own steps in `verbs`.
+"""
+
+from dataclasses import dataclass, field
+
+from explorer.world import World
+
+# How often each step is drawn where it is possible. `faults.py` carries them out.
+DISK_FAULTS = {"snapshot": 9, "restore": 4, "rot-record": 1, "rot-body": 5, "rot-piece": 2, "flip-journal": 3, "zero-journal": 2}
+MEMBER_FAULTS = {"stop": 8, "start": 2, "lose": 5, "wipe": 4, "swap": 1}
+CHANGES = {"grow": 1, "drain": 5, "copies": 1}
+
+
+@dataclass(frozen=True)
+class Shape:
+    # The machines. That of the name `w` is a witness.
+    hosts: str
+    disk_count: int = 1
+    # How often the shape is drawn.
+    weight: int = 1
+    verbs: dict = field(default_factory=lambda: DISK_FAULTS | MEMBER_FAULTS | CHANGES)
+    world: type = World
+
+    def members(self):
+        if self.disk_count == 1:
+            return list(self.hosts)
+        return [f"{host}-d{number + 1}" for host in self.hosts for number in range(self.disk_count)]
+
+
+SHAPES = {
+    "one-node": Shape("a", weight=3, verbs=DISK_FAULTS | MEMBER_FAULTS | CHANGES | {"grow": 3, "snapshot": 3}),
+    # A code of 4+2 needs all six disks, so none can be drained.
+    "six-disks": Shape("a", 6, weight=2, verbs=DISK_FAULTS | MEMBER_FAULTS | {"grow": 1}),
+    "three-nodes": Shape("abc", weight=10),
+    "witness": Shape("abw", weight=4),
+}
