@@ -58,6 +58,8 @@ const STALL: Duration = Duration::from_millis(50);
 const STEPS_BEFORE_SEEK: usize = 8;
 /// An I/O error that recurs in a keyspace after this long counts as a bad sector, which no write heals.
 const TRANSIENT_FAULT_MAX: Duration = Duration::from_secs(10);
+/// The most damaged bodies that are remembered by key. A further one counts like a damaged table.
+const DAMAGED_BODIES_MAX: usize = 4_096;
 const FAILURE_LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// A row to set, or with `None` to remove.
@@ -99,6 +101,10 @@ pub(crate) struct RowStore {
     written: Mutex<Written>,
     has_peers: bool,
     has_damaged_table: AtomicBool,
+    /// Without peers, the bodies that are unreadable and have not been written or removed since, and whether there is
+    /// any. A salvage of old disks writes them again, which hides their damaged blocks.
+    damaged_bodies: Mutex<HashSet<Vec<u8>>>,
+    has_damaged_bodies: AtomicBool,
     /// When a failed read was last logged.
     failure_logged: Mutex<Option<Instant>>,
     /// The time of each keyspace's first I/O error in a read, by the keyspace's number.
@@ -154,6 +160,8 @@ impl RowStore {
             written: Mutex::default(),
             has_peers: options.has_peers,
             has_damaged_table: AtomicBool::new(false),
+            damaged_bodies: Mutex::default(),
+            has_damaged_bodies: AtomicBool::new(false),
             failure_logged: Mutex::default(),
             first_faults: Mutex::default(),
             watchdog: disk.watchdog.clone(),
@@ -190,7 +198,9 @@ impl RowStore {
 
     fn read(&self, id: KeyspaceId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
         let stored = self.watch_read(|| self.keyspace(id).get(key));
-        match stored.map_err(|error| self.read_failed(id, &error))? {
+        let stored = stored.map_err(|error| self.read_failed(id, Some(key), &error))?;
+        self.forget_damaged_body(id, key);
+        match stored {
             None => Ok(None),
             Some(stored) => match row::decode(id.number(), key, &Bytes::from(stored)) {
                 Some(value) => Ok(Some(value)),
@@ -209,7 +219,8 @@ impl RowStore {
         read()
     }
 
-    fn read_failed(&self, id: KeyspaceId, error: &fjall::Error) -> ReadError {
+    /// Classifies and remembers a failed read. `key` is that of the row, or `None` for a scan.
+    fn read_failed(&self, id: KeyspaceId, key: Option<&[u8]>, error: &fjall::Error) -> ReadError {
         if has_missed() {
             return ReadError::Overloaded;
         }
@@ -227,9 +238,22 @@ impl RowStore {
         // With peers, a damaged body is no lasting damage: bodies are read only by key, so a repair hides the bad one.
         let is_repairable = self.has_peers && matches!(id, KeyspaceId::Space(Space::Bodies | Space::HintBodies));
         if sorted == ReadError::Corrupt && !is_repairable {
-            self.has_damaged_table.store(true, Ordering::Relaxed);
+            let mut bodies = self.damaged_bodies.lock();
+            match key.filter(|_| id == KeyspaceId::Space(Space::Bodies) && bodies.len() < DAMAGED_BODIES_MAX) {
+                Some(key) => _ = bodies.insert(key.to_vec()),
+                None => self.has_damaged_table.store(true, Ordering::Relaxed),
+            }
+            self.has_damaged_bodies.store(!bodies.is_empty(), Ordering::Relaxed);
         }
         sorted
+    }
+
+    fn forget_damaged_body(&self, id: KeyspaceId, key: &[u8]) {
+        if self.has_damaged_bodies.load(Ordering::Relaxed) && id == KeyspaceId::Space(Space::Bodies) {
+            let mut bodies = self.damaged_bodies.lock();
+            bodies.remove(key);
+            self.has_damaged_bodies.store(!bodies.is_empty(), Ordering::Relaxed);
+        }
     }
 
     /// Logs a failed read at most once in `FAILURE_LOG_EVERY`, because one damaged block can fail hundreds a second.
@@ -241,9 +265,9 @@ impl RowStore {
         }
     }
 
-    /// Whether a read has met a damaged or unreadable block, which no write removes.
+    /// Whether a read has met a damaged or unreadable block, which no write has hidden.
     pub(crate) fn has_damaged_table(&self) -> bool {
-        self.has_damaged_table.load(Ordering::Relaxed)
+        self.has_damaged_table.load(Ordering::Relaxed) || self.has_damaged_bodies.load(Ordering::Relaxed)
     }
 
     /// Visits the rows with `from <= key < to` in order, as they were when the scan began.
@@ -282,7 +306,7 @@ impl RowStore {
         // The watchdog does not time a scan's steps. One step may skip millions of deleted rows, which takes minutes on
         // a healthy but busy hard disk.
         while let Some(row) = rows.next() {
-            let (key, stored) = row.into_inner().map_err(|error| self.read_failed(id, &error))?;
+            let (key, stored) = row.into_inner().map_err(|error| self.read_failed(id, None, &error))?;
             if let Some(wanted) = &target
                 && *key < **wanted
             {
@@ -315,7 +339,7 @@ impl RowStore {
     pub(crate) fn keys(&self, id: KeyspaceId, from: &[u8], to: &[u8]) -> Result<Vec<Slice>, ReadError> {
         self.note_read();
         let rows = self.database.snapshot().range(self.keyspace(id), from..to);
-        rows.map(|row| row.key().map_err(|error| self.read_failed(id, &error)))
+        rows.map(|row| row.key().map_err(|error| self.read_failed(id, None, &error)))
             .collect()
     }
 
@@ -356,6 +380,7 @@ impl RowStore {
             if value.is_some() && !may_have_rows.load(Ordering::Acquire) {
                 may_have_rows.store(true, Ordering::Release);
             }
+            self.forget_damaged_body(id, key.as_ref());
             let hot_key = hot::key_of(id, key.as_ref());
             payload_bytes += key.as_ref().len() + value.as_ref().map_or(0, |value| row::HEADER_BYTES + value.len());
             match &value {

@@ -61,10 +61,15 @@ pub(super) async fn add_data_check_headers(
 /// Whether the object's chunks exist, as the value of `x-holdfast-data`.
 pub(super) async fn data_state(object: ObjectRef<'_>, found: &FoundObject) -> &'static str {
     let may_have_chunks = found.sibling_count > 1 || matches!(found.sibling.content.body, BodyForm::Manifest { .. });
-    if !may_have_chunks {
-        return PRESENT;
-    }
-    let is_lost = async { LossCheck::begin(object, found).await.is_lost().await };
+    let is_lost = async {
+        let check = LossCheck::begin(object, found).await;
+        // A small body is read only if it is marked as lost, or each check of a listing would read all of them.
+        if may_have_chunks || check.is_marked() {
+            check.is_lost().await
+        } else {
+            Ok(false)
+        }
+    };
     match Box::pin(tokio::time::timeout(CHECKED_WITHIN, is_lost)).await {
         Ok(Ok(false)) => PRESENT,
         Ok(Ok(true)) => "lost",

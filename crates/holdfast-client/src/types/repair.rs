@@ -64,7 +64,7 @@ pub struct CheckedObjects {
     pub checked: u64,
     /// Objects, or rests of buckets, that could not be checked, usually because a member is down
     pub unchecked: u64,
-    /// Objects of which no member has some chunk
+    /// Objects whose data no member has intact, or whose encryption key is gone
     pub lost: u64,
     /// The first hundred. `GET /v1/lost-objects` lists all
     pub lost_keys: Vec<LostKeyJson>,
@@ -152,9 +152,9 @@ pub struct UnreadablePage {
     pub status: Success,
     /// Objects and versions on this page
     pub checked: u64,
-    /// Objects of which no member has some chunk
+    /// Objects whose data no member has intact, or whose encryption key is gone
     pub lost: Vec<LostKeyJson>,
-    /// Objects that cannot be read now, but that a member which has not answered may have
+    /// Objects that cannot be read now, because a member has not answered or the master key is out of reach
     pub unavailable: Vec<LostKeyJson>,
     /// A bucket whose remaining objects cannot be listed now. The next page begins after it
     pub unlisted_bucket: Option<String>,

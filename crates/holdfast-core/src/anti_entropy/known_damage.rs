@@ -162,6 +162,8 @@ impl AntiEntropyStep<'_> {
                 batch.remove(Space::Meta, DAMAGED_KEY.to_vec());
             }
             self.disk_mut().write_changes(batch);
+            let report = &mut self.anti_entropy.repair.report;
+            report.is_damage_gone |= !is_damaged && !report.is_running;
         }
     }
 

@@ -6,6 +6,7 @@
 //! **Invariants.** A lost operation breaks no promise, because everything that it has promised is
 //! on disk.
 
+mod audit_get;
 pub(crate) mod contents;
 pub(crate) mod count;
 mod current;

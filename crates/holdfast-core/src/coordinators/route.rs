@@ -10,6 +10,7 @@ use crate::bodies::stripe_read::ReadStripeOp;
 use crate::bodies::stripe_write::WriteStripeOp;
 use crate::bodies::write::WriteChunkOp;
 use crate::coordinators::CoordinatorStep;
+use crate::coordinators::audit_get::AuditGetOp;
 use crate::coordinators::count::CountOp;
 use crate::coordinators::forward::ForwardOp;
 use crate::coordinators::get::GetOp;
@@ -39,7 +40,8 @@ use crate::types::storage::WriteSeq;
 use crate::wire::fault::{unavailable_write, unchanged, unknown, write_fault};
 use crate::wire::message::Refusal;
 use crate::wire::request::{
-    ClientRequest, Get, LAST_RESORT_READ, List, Put, PutValue, Request, SALVAGE_READ, UploadStep, WriteFault,
+    AUDIT_READ, ClientRequest, Get, LAST_RESORT_READ, List, Put, PutValue, Request, SALVAGE_READ, UploadStep,
+    WriteFault,
 };
 
 impl CoordinatorStep<'_> {
@@ -69,6 +71,10 @@ impl CoordinatorStep<'_> {
         match request.what {
             Request::Put(_) => self.route_put(origin, request),
             Request::Get(_) | Request::List(_) => self.read_after_rounds(origin, request),
+            Request::WholeGet(get) if request.request == AUDIT_READ => {
+                let op = AuditGetOp::new(self, origin, deadline_ms, &get);
+                self.spawned.push(Box::new(op));
+            }
             Request::WholeGet(get) => {
                 let op = WholeGetOp::new(self, origin, deadline_ms, &get, request.request == SALVAGE_READ);
                 self.spawned.push(Box::new(op));

@@ -25,11 +25,11 @@ use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Tick};
 use crate::types::response_times::DiskWork;
 use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, WriteSeq};
-use crate::wire::load::{Load, LoadToken};
+use crate::wire::load::{KeyRows, Load, LoadToken};
 use crate::wire::message::{Envelope, Message, ReadResult, Refusal};
 use crate::wire::operation::OperationEvent;
 use crate::wire::piece_message::{PieceReply, PieceRequest};
-use crate::wire::request::ClientRequest;
+use crate::wire::request::{ClientRequest, PAST_DAMAGE};
 
 /// The kinds of disk work that a chunk's read reply counts for. The reply does not say if it was a background read.
 const READS: &[DiskWork] = &[DiskWork::ChunkRead, DiskWork::BackgroundRead];
@@ -89,7 +89,7 @@ impl NodeDispatch<'_> {
         let Some(envelope) = self.check_stamp(from, envelope) else {
             return;
         };
-        let load = self.load_for_message(from, &envelope.message);
+        let load = self.load_for_message(from, &envelope);
         if !self.step.take_loaded(&load) {
             return self.step.io_mut().load_for_request(from, envelope, load);
         }
@@ -197,8 +197,9 @@ impl NodeDispatch<'_> {
     }
 
     /// The rows that this node must load before it can serve a message.
-    fn load_for_message(&self, from: NodeId, message: &Message) -> Load {
-        match message {
+    fn load_for_message(&self, from: NodeId, envelope: &Envelope) -> Load {
+        match &envelope.message {
+            Message::Write(write) if envelope.header.request == PAST_DAMAGE => Load::key(&write.place, KeyRows::ALL),
             Message::Compare {
                 what,
                 from: first,

@@ -10,11 +10,15 @@
 //!    that were made since.
 //! 5. It deletes no data. The client may have deleted a key after it wrote a replacement that cannot return.
 //!
+//! A home whose record is unreadable counts as having lost it. A home whose record is intact, but whose small body or
+//! manifest is damaged, takes that body without these conditions, because the record has its digest.
+//!
 //! **Weak**: a deletion is missed if all members that erased its tombstone have left since, or ran a release before 0.5.0
 //! without being homes in the old disk's layout. So the operator sees a preview first.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use bytes::Bytes;
 
 use crate::layout::{Layout, MemberRole};
 use crate::replica::old_records::may_return_to;
@@ -22,11 +26,12 @@ use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
 use crate::salvage::inquiry::{Next, Task};
 use crate::types::bucket::BucketSettings;
-use crate::types::ids::NodeId;
+use crate::types::erasure::Piece;
+use crate::types::ids::{Dot, NodeId};
 use crate::types::quorum::majority;
 use crate::types::record::{Record, Sibling};
 use crate::wire::message::{Message, OpId, ReadResult, Refusal, repair_write};
-use crate::wire::request::{RECALL_READ, WantedBodies};
+use crate::wire::request::{PAST_DAMAGE, RECALL_READ, WantedBodies};
 use crate::wire::salvage::{Recollection, RecordOffer, SalvageOutcome};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,6 +40,8 @@ enum Stage {
     AskingHomes,
     /// Asks all other members, because any may hold a hint, or may have been a home when a tombstone was erased.
     AskingOthers,
+    /// Gives the homes with damaged bodies those of the old disk.
+    Mending,
     Writing,
 }
 
@@ -44,6 +51,9 @@ pub(super) struct RecordTask {
     /// When the first member was queried, in Unix milliseconds. The record's write expires from then on (rule G2).
     asked_ms: u64,
     answers: BTreeMap<NodeId, Recollection>,
+    /// The members that have called their copy damaged, and those of them that have not been asked what is left of it.
+    damaged: BTreeSet<NodeId>,
+    to_ask_again: Vec<NodeId>,
     written: BTreeSet<NodeId>,
     refusal: Option<Refusal>,
 }
@@ -62,6 +72,7 @@ struct Evidence<'a> {
     settings: BucketSettings,
     layout: &'a Layout,
     answers: &'a BTreeMap<NodeId, Recollection>,
+    damaged: &'a BTreeSet<NodeId>,
 }
 
 impl Evidence<'_> {
@@ -96,6 +107,20 @@ impl Evidence<'_> {
         homes.filter(|home| self.is_member(*home))
     }
 
+    fn has_unreadable_record(&self, member: NodeId) -> bool {
+        self.damaged.contains(&member) && (self.answers.get(&member)).is_some_and(|of| of.record.newest().is_none())
+    }
+
+    /// The homes with a damaged body whose record names a body of the old record.
+    fn homes_to_mend(&self) -> Vec<NodeId> {
+        let is_offered = |sibling: &Sibling| {
+            sibling.content.body_length().is_some() && self.offer.copy.record.find(sibling.dot).is_some()
+        };
+        let names_one = |answer: &Recollection| answer.record.siblings().iter().any(is_offered);
+        let damaged = self.homes().filter(|home| self.damaged.contains(home));
+        (damaged.filter(|home| self.answers.get(home).is_some_and(names_one))).collect()
+    }
+
     fn written_ms(&self) -> u64 {
         let newest = self.offer.copy.record.newest();
         newest.map_or(0, |sibling| sibling.dot.tick.millis())
@@ -118,7 +143,8 @@ impl Evidence<'_> {
     fn has_sound_home(&self) -> bool {
         let (homes, in_use_ms) = (self.former_homes(), self.in_use_ms());
         let has_survived = |home: &NodeId| {
-            self.is_member(*home) && self.answers.get(home).is_some_and(|answer| answer.born_ms <= in_use_ms)
+            let is_old_enough = self.answers.get(home).is_some_and(|answer| answer.born_ms <= in_use_ms);
+            self.is_member(*home) && is_old_enough && !self.has_unreadable_record(*home)
         };
         let lacking = (homes.iter()).filter(|home| !has_survived(home) || self.offer.owed.contains(home));
         // Assume at most a majority of copies, because a round is chosen by a majority, however high W is.
@@ -163,7 +189,10 @@ impl Evidence<'_> {
             return Verdict::Known;
         };
         let is_key_unknown = present.newest().is_none();
+        // An unreadable record may be a later value, which an old deletion must not replace.
+        let may_delete = merged.is_tombstone() && self.homes().any(|home| self.has_unreadable_record(home));
         if Self::is_destructive(&present, &merged)
+            || may_delete
             || self.has_sound_home()
             || is_key_unknown && self.may_have_been_deleted()
         {
@@ -188,6 +217,8 @@ impl RecordTask {
             stage: Stage::AskingHomes,
             asked_ms: 0,
             answers: BTreeMap::new(),
+            damaged: BTreeSet::new(),
+            to_ask_again: Vec::new(),
             written: BTreeSet::new(),
             refusal: None,
         }
@@ -212,7 +243,31 @@ impl RecordTask {
             settings: bucket.filter(|bucket| may_return_to(bucket))?.settings,
             layout: step.layout(),
             answers: &self.answers,
+            damaged: &self.damaged,
         })
+    }
+
+    /// The offered bodies that a member's own record names.
+    fn bodies_for(&self, member: NodeId) -> Vec<(Dot, Bytes)> {
+        let is_named = |dot| (self.answers.get(&member)).is_some_and(|answer| answer.record.find(dot).is_some());
+        let bodies = self.offer.copy.bodies.iter();
+        bodies.filter(|(dot, _)| is_named(*dot)).cloned().collect()
+    }
+
+    fn outcome_of_writes(&self, homes: &[NodeId], success: SalvageOutcome) -> Next {
+        Next::Answer(match self.refusal {
+            _ if homes.iter().all(|home| self.written.contains(home)) => success,
+            Some(refusal) => SalvageOutcome::Refused(refusal),
+            None => SalvageOutcome::Undecided,
+        })
+    }
+
+    fn mended_bodies(&self) -> SalvageOutcome {
+        let bodies = Vec::from_iter(self.written.iter().flat_map(|home| self.bodies_for(*home)));
+        SalvageOutcome::StoredPieces {
+            count: bodies.len() as u64,
+            bytes: bodies.iter().map(|(_, body)| body.len() as u64).sum(),
+        }
     }
 }
 
@@ -236,6 +291,7 @@ impl Task for RecordTask {
     fn begin(&mut self, step: &ReplicaStep<'_>) -> Next {
         if self.stage != Stage::Writing {
             (self.stage, self.asked_ms, self.answers) = (Stage::AskingHomes, step.now().wall_ms, BTreeMap::new());
+            (self.damaged, self.to_ask_again, self.written) = Default::default();
         }
         if self.lacks_bucket(step) {
             return Next::Answer(SalvageOutcome::LacksBucket);
@@ -257,20 +313,35 @@ impl Task for RecordTask {
 
     fn ask(&self, step: &mut ReplicaStep<'_>, member: NodeId, op: OpId) {
         let (place, copy) = (self.offer.place.clone(), &self.offer.copy);
-        if self.stage == Stage::Writing {
-            let write = repair_write(op, place, copy.record.clone(), copy.bodies.clone());
-            return step.send(member, Message::Write(write), About::as_of(self.asked_ms));
+        let is_damaged = self.damaged.contains(&member);
+        let written = match (self.stage, self.answers.get(&member)) {
+            (Stage::Writing, _) => Some((copy.record.clone(), copy.bodies.clone())),
+            // The home gets its own record back, so the write can change nothing but the bodies.
+            (Stage::Mending, Some(answer)) => Some((answer.record.clone(), self.bodies_for(member))),
+            _ => None,
+        };
+        if let Some((record, bodies)) = written {
+            let mut about = About::as_of(self.asked_ms);
+            if is_damaged {
+                about.request = PAST_DAMAGE;
+            }
+            return step.send(member, Message::Write(repair_write(op, place, record, bodies)), about);
         }
+        let (bodies, request) = if is_damaged {
+            (WantedBodies::None, PAST_DAMAGE)
+        } else {
+            (WantedBodies::All, RECALL_READ)
+        };
         let read = Message::Read {
             op,
             place,
             known: None,
-            bodies: WantedBodies::None,
+            bodies,
             to_merge: true,
             versions: None,
         };
         let about = About {
-            request: RECALL_READ,
+            request,
             ..About::default()
         };
         step.send(member, read, about);
@@ -279,6 +350,12 @@ impl Task for RecordTask {
     fn take_reply(&mut self, from: NodeId, reply: Message) -> bool {
         let result = match reply {
             Message::ReadReply { result, .. } => {
+                match &result {
+                    Err(Refusal::Damaged) if self.damaged.insert(from) => self.to_ask_again.push(from),
+                    // A release that answers as to any read would ignore a mending write, too.
+                    Ok(ReadResult::Copy(_) | ReadResult::Absent) => _ = self.damaged.remove(&from),
+                    _ => {}
+                }
                 result.map(|read| _ = self.answers.insert(from, recollection_in(read)))
             }
             Message::WriteReply { result, .. } => {
@@ -291,16 +368,24 @@ impl Task for RecordTask {
     }
 
     fn conclude(&mut self, step: &ReplicaStep<'_>) -> Next {
+        if !self.to_ask_again.is_empty() {
+            return Next::Ask(core::mem::take(&mut self.to_ask_again));
+        }
         let Some(evidence) = self.evidence(step) else {
             return Next::Answer(SalvageOutcome::Unneeded);
         };
-        let homes = Vec::from_iter(evidence.homes());
-        if self.stage == Stage::Writing {
-            return Next::Answer(match self.refusal {
-                _ if homes.iter().all(|home| self.written.contains(home)) => SalvageOutcome::StoredRecord,
-                Some(refusal) => SalvageOutcome::Refused(refusal),
-                None => SalvageOutcome::Undecided,
-            });
+        let (homes, to_mend) = (Vec::from_iter(evidence.homes()), evidence.homes_to_mend());
+        match self.stage {
+            Stage::Writing => return self.outcome_of_writes(&homes, SalvageOutcome::StoredRecord),
+            Stage::Mending => return self.outcome_of_writes(&to_mend, self.mended_bodies()),
+            _ if to_mend.is_empty() || !self.offer.is_preview => {}
+            _ if self.offer.copy.bodies.is_empty() => {
+                return Next::Answer(SalvageOutcome::WantsPieces(Vec::from([Piece::Copy])));
+            }
+            _ => {
+                self.stage = Stage::Mending;
+                return Next::Ask(to_mend);
+            }
         }
         let bucket = || {
             let bucket = step.buckets().registry().bucket_by_id(self.offer.place.bucket);

@@ -44,6 +44,8 @@ pub struct RepairReport {
     pub unhealed: u64,
     /// How many of the `unhealed` items are intact records that a full disk could not store.
     pub without_room: u64,
+    /// Whether all damage that this disk knew of has gone since the repair ended, as by a salvage or a deletion.
+    pub is_damage_gone: bool,
     /// The first [`NAMED_MAX`] keys that could not be repaired. Some damaged items no longer reveal their key.
     pub unhealed_keys: Vec<ObjectKey>,
     /// The first [`NAMED_MAX`] keys whose copy or fragment a home lacks and could not store, as on a full disk.
@@ -127,6 +129,9 @@ impl RepairReport {
     /// How many items could not be repaired for another reason than a full disk, and so may be lost.
     #[must_use]
     pub const fn possibly_lost(&self) -> u64 {
+        if self.is_damage_gone {
+            return 0;
+        }
         self.unhealed.saturating_sub(self.without_room)
     }
 

@@ -62,6 +62,14 @@ pub const RECALL_READ: RequestId = RequestId(u128::MAX - 4);
 /// the read-only disks of their hosts (rule R6). Releases before 0.5.0 ignore it.
 pub const LAST_RESORT_READ: RequestId = RequestId(u128::MAX - 3);
 
+/// The request id that makes a whole get an *audit read* (rule U1), which fails with [`ReadFault::Lost`] if no member
+/// has an intact copy. Releases before 0.6.0 ignore it, and never give that answer.
+pub const AUDIT_READ: RequestId = RequestId(u128::MAX - 8);
+
+/// The request id of messages to a member that has called its copy of a key damaged (rules R6, U1). A read is answered
+/// like a [`RECALL_READ`], with as much as is intact. A write replaces what is damaged. Releases before 0.6.0 ignore it.
+pub(crate) const PAST_DAMAGE: RequestId = RequestId(u128::MAX - 9);
+
 impl Request {
     #[must_use]
     pub const fn is_read(&self) -> bool {

@@ -30,6 +30,8 @@ pub enum SalvageOffer {
     /// Stores salvaged pieces of one chunk, and has the chunk's homes rebuild their own pieces.
     Pieces(ChunkHeader, Vec<PieceBody>),
     Record(RecordOffer),
+    /// Offers the record's object in place of a later one whose data are lost (rule U1). The layer of objects takes it.
+    Earlier(RecordOffer),
 }
 
 /// What an old disk knew of the cluster.
@@ -59,7 +61,7 @@ pub struct ChunkOffer {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordOffer {
     pub place: Place,
-    /// The offered record. In a preview it comes without its bodies.
+    /// The offered record. A preview needs no bodies. If it has them, they only replace damaged copies of themselves.
     pub copy: RecordCopy,
     pub disk: Arc<OldDisk>,
     /// The homes that lacked the record, if the old disk holds it as a hint.
@@ -77,8 +79,9 @@ pub enum SalvageOutcome {
     Listed {
         is_fragile: bool,
     },
+    /// The cluster wants these pieces of a chunk. For a record, it wants the small bodies, which count as its copy.
     WantsPieces(Vec<Piece>),
-    /// The offered pieces were stored. The fields give their number and their bytes.
+    /// The offered pieces or small bodies were stored. The fields give their number and their bytes.
     StoredPieces {
         count: u64,
         bytes: u64,

@@ -371,6 +371,30 @@ impl EncryptionKeys {
         Ok(salt.ok_or_else(|| no_such_key(id))?)
     }
 
+    /// A setting's value. Fails if this server does not yet know it as a majority does.
+    async fn agreed_setting(&self, name: &str) -> Result<Option<Arc<str>>, ReadFault> {
+        let confirmed = self.client.confirmed_setting(name).await?;
+        let is_known = self.client.setting(name).await? == confirmed;
+        is_known.then_some(confirmed).ok_or(ReadFault::Overloaded)
+    }
+
+    /// Fails unless this server knows the named key with this id, or its absence, as a majority does.
+    pub(super) async fn confirm_named_key(&self, id: &str) -> Result<(), ReadFault> {
+        if is_name(key_name(id)) {
+            self.agreed_setting(&[NAMED_KEYS, key_name(id)].concat()).await?;
+        }
+        Ok(())
+    }
+
+    /// How many cluster keys a majority knows. This needs no master key.
+    pub(super) async fn confirmed_key_count(&self) -> Result<usize, ReadFault> {
+        let Some(stored) = self.agreed_setting(CLUSTER_KEYS).await? else {
+            return Ok(0);
+        };
+        let wrapped = stored.split_once(' ').map(|(_, wrapped)| wrapped);
+        wrapped.and_then(MasterKey::count_wrapped).ok_or(ReadFault::Damaged)
+    }
+
     pub async fn names(&self) -> BackendResult<Vec<String>> {
         let settings = self.client.settings(NAMED_KEYS).await?;
         Ok(settings

@@ -52,9 +52,10 @@ impl std::fmt::Debug for BodyKey {
 }
 
 impl EncryptionKeys {
-    /// Whether a sibling with these headers was encrypted under a master key that was given up. An error
-    /// means that this server cannot tell.
-    pub(crate) async fn has_given_up(&self, headers: &[(String, String)]) -> BackendResult<bool> {
+    /// Whether the key that has encrypted a sibling with these headers is provably gone: given up, deleted, lost with its
+    /// row of the registry, or replaced by another of its name (rule U1). An error means that this server cannot tell,
+    /// as while Vault is sealed. A customer's key is never ours to lose.
+    pub(crate) async fn has_lost_key(&self, headers: &[(String, String)]) -> BackendResult<bool> {
         let attributes = Attributes::new(headers);
         if attributes.key_source() == KeySource::Customer {
             return Ok(false);
@@ -62,8 +63,20 @@ impl EncryptionKeys {
         let Some(seal) = attributes.seal()? else {
             return Ok(false);
         };
-        match self.numbered(seal.recipe.cluster_key).await {
-            Err(OperationError::Invalid(error)) if error.code == KmsNotFound => Ok(true),
+        let is_gone = |error: &OperationError| matches!(error, OperationError::Invalid(error) if error.code == KmsNotFound || error.code == AccessDenied);
+        match BodyKey::stored(self, headers, None).await {
+            Err(error) if is_gone(&error) || error == ReadFault::Damaged.into() => {}
+            found => return found.map(|_| false),
+        }
+        // Only a majority proves that a key is missing, because this server's copy of the registry may be behind.
+        if let KeySource::Named(id) = attributes.key_source() {
+            self.confirm_named_key(id).await?;
+        }
+        if seal.recipe.cluster_key >= self.confirmed_key_count().await? {
+            return Ok(true);
+        }
+        match BodyKey::stored(self, headers, None).await {
+            Err(error) if is_gone(&error) => Ok(true),
             found => found.map(|_| false),
         }
     }

@@ -94,14 +94,21 @@ async fn a_key_that_was_given_up_keeps_its_number() {
     for lost in 0..2 {
         assert_eq!(code(keyring.numbered(lost).await), Some(KmsNotFound));
     }
-    for (number, is_lost) in [(1, true), (2, false)] {
+    for number in [1, 3] {
         let headers = [(
             holdfast_core::types::sealed::SEALED_HEADER.to_owned(),
             format!("1 {number} 5a17"),
         )];
-        assert_eq!(keyring.has_given_up(&headers).await, Ok(is_lost));
+        assert_eq!(keyring.has_lost_key(&headers).await, Ok(true));
     }
-    assert_eq!(keyring.has_given_up(&[]).await, Ok(false));
+    let object = holdfast_core::types::ids::ObjectKey {
+        bucket: holdfast_core::types::ids::BucketId(1),
+        key: "key".to_owned(),
+    };
+    let encryption = holdfast_s3::model::encryption::Encryption::ClusterKey;
+    let usable = super::object_key::BodyKey::new(&keyring, &encryption, &object).await;
+    assert_eq!(keyring.has_lost_key(&usable.unwrap().headers).await, Ok(false));
+    assert_eq!(keyring.has_lost_key(&[]).await, Ok(false));
 }
 
 #[tokio::test(start_paused = true)]

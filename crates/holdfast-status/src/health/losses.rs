@@ -83,7 +83,7 @@ impl ClusterHealth<'_> {
         let lost = lost.map(|(_, condition)| HealthFinding {
             kind: FindingKind::DataLoss,
             text: format!(
-                "{} listed but cannot be read: no running disk has the data, or their master key was given up.",
+                "{} listed but cannot be read: no running disk has the data, or their encryption key is gone.",
                 counted(condition.count, "object is", "objects are")
             ),
             advice: FindingKind::DataLoss.advice(),

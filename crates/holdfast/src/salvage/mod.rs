@@ -44,13 +44,25 @@ pub struct SalvageArgs {
     /// Do not ask
     #[arg(long)]
     yes: bool,
+    /// Replace each object whose data are lost by an earlier one of its key, if the old disks have one
+    #[arg(long, conflicts_with_all = ["to", "as_last_copy"])]
+    accept_earlier: bool,
     #[command(flatten)]
     rest: RestArgs,
 }
 
+impl SalvageArgs {
+    const fn consent(&self) -> old_disks::Consent {
+        old_disks::Consent {
+            records: self.yes,
+            earlier: self.accept_earlier,
+        }
+    }
+}
+
 pub fn run(args: &SalvageArgs, json: bool) -> Result<(), Failure> {
     let directories = data_directories(&args.directories)?;
-    let from_old_disks = || client_runtime()?.block_on(old_disks::run(&directories, args.yes, &args.rest, json));
+    let from_old_disks = || client_runtime()?.block_on(old_disks::run(&directories, args.consent(), &args.rest, json));
     let must_mend = args.to.is_some() || args.as_last_copy;
     let is_alone = match directories.as_slice() {
         [data] => match identity_of(data)

@@ -31,7 +31,7 @@ pub(crate) struct LostQuery {
 
 /// List the objects whose data are lost
 ///
-/// Their records exist, but no node has an intact copy of some chunk, or their master key was given up. The
+/// No node has an intact copy of their record, small body or some chunk, or their encryption key is gone. The
 /// list has what reads and repairs have found, in pages of 1,000, without what was written again or
 /// deleted since. In a bucket with versions, each lost version is listed until it is removed by its id. Needs an operator.
 #[utoipa::path(

@@ -87,7 +87,9 @@ pub(crate) async fn begin(
     }
     let now = node.repair_report();
     if query.check_objects != Some(false) && FeatureState::of(&app.backend).lost.plan_audit(operator, now.number) {
-        tokio::spawn(audit_afterwards(app.backend.clone(), operator, now.number));
+        tokio::spawn(audit_afterwards(app.backend.clone(), operator, Some(now.number)));
+    } else if now.number != before.number {
+        tokio::spawn(audit_afterwards(app.backend.clone(), operator, None));
     }
     let begun = RepairBegun {
         status: status_of(&app, operator, &now).await,
@@ -96,14 +98,16 @@ pub(crate) async fn begin(
     Ok((StatusCode::ACCEPTED, SortedJson(begun)))
 }
 
-/// Checks the objects' chunks once the repair has ended, because the repair may bring back records that name chunks.
-async fn audit_afterwards(backend: Arc<Backend>, operator: Operator, number: u64) {
+/// Checks the objects once the repair has ended, because the repair may bring back records that name chunks. Without the
+/// number of a planned audit it checks only those that the repair could not heal, of which no other node knows.
+async fn audit_afterwards(backend: Arc<Backend>, operator: Operator, planned: Option<u64>) {
     while let Some(report) = backend.server.node().map(|node| node.repair_report()) {
         if !report.is_running {
-            FeatureState::of(&backend)
-                .lost
-                .audit_repair(operator, number, &report.unhealed_keys)
-                .await;
+            let lost = &FeatureState::of(&backend).lost;
+            match planned {
+                Some(number) => lost.audit_repair(operator, number, &report.unhealed_keys).await,
+                None => lost.audit_unhealed(operator, &report.unhealed_keys).await,
+            }
             return;
         }
         tokio::time::sleep(POLL).await;

@@ -67,7 +67,7 @@ pub(crate) struct CheckQuery {
 
 /// Check a page of objects for missing data
 ///
-/// The pages cover all buckets. The members' indexes are asked, so a piece counts unless its damage is known. What is
+/// The pages cover all buckets. All data are read, and each encryption key is tried. What is
 /// lost joins the list of lost objects. Needs an operator.
 #[utoipa::path(
     post, path = "/v1/lost-objects/check", operation_id = "check_objects", tag = "cluster", params(CheckQuery),
@@ -85,7 +85,7 @@ pub(crate) async fn check(
     let mut page = UnreadablePage::default();
     (page.checked, page.unlisted_bucket) = (found.checked, found.unlisted);
     page.lost = lost_keys_json(&app.backend, found.lost).await;
-    page.unavailable = lost_keys_json(&app.backend, found.unavailable).await;
+    page.unavailable = lost_keys_json(&app.backend, found.unchecked).await;
     page.next = found.next.as_ref().map(CheckPosition::text);
     Ok(SortedJson(page))
 }

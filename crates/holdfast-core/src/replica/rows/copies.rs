@@ -444,7 +444,8 @@ impl Content {
     }
 
     /// Whether these bytes are this sibling's body row.
-    pub(crate) fn is_body(&self, row: &[u8]) -> bool {
+    #[must_use]
+    pub fn is_body(&self, row: &[u8]) -> bool {
         match &self.body {
             BodyForm::Empty => row.is_empty(),
             BodyForm::Inline { length, digest } | BodyForm::Manifest { length, digest, .. } => {

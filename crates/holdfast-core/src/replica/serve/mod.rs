@@ -21,7 +21,7 @@ use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::serve::garbage::serve_gc_request;
 use crate::replica::serve::layout::serve_layout;
 use crate::replica::serve::loads::versions_read;
-use crate::replica::serve::write::{serve_write, serve_write_multipart};
+use crate::replica::serve::write::{serve_mend, serve_write, serve_write_multipart};
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
@@ -29,17 +29,19 @@ use crate::types::place::Place;
 use crate::types::record::Record;
 use crate::wire::format::record::record_digest;
 use crate::wire::message::{Envelope, Message, ReadResult, RecordCopy, Refusal};
-use crate::wire::request::{LOCK_READ, RECALL_READ, SALVAGE_READ, WantedBodies};
+use crate::wire::request::{LOCK_READ, PAST_DAMAGE, RECALL_READ, SALVAGE_READ, WantedBodies};
 
 /// Answers a member's request. Replies to this node's own operations do not come here.
 pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope) {
     let settings_version = envelope.header.settings_version;
     let is_salvage = envelope.header.request == SALVAGE_READ;
+    let is_past_damage = envelope.header.request == PAST_DAMAGE;
     // A spare need not know the bucket's object lock settings, because its copy counts for no quorum.
     let is_before_lock =
         envelope.header.request == LOCK_READ && step.layout().role(step.me()) != Some(MemberRole::Spare);
     match envelope.message {
         Message::Announce { op, said } => step.disk_mut().serve_announce(from, op, &said),
+        Message::Write(write) if is_past_damage => serve_mend(step, from, &write, settings_version),
         Message::Write(write) => serve_write(step, from, &write, settings_version),
         Message::Layout { op, ask } => serve_layout(step, from, op, &ask),
         Message::Round { op, ask } => step.acceptor_mut().serve_round(from, op, &ask, &envelope.header),
@@ -64,7 +66,8 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
                     let shown = step.rows_mut().show_versions(&read)?;
                     Ok(shown.map_or(ReadResult::Same, ReadResult::Versions))
                 }
-                None if envelope.header.request == RECALL_READ => serve_recall(step, &place),
+                None if envelope.header.request == RECALL_READ => serve_recall(step, &place, bodies),
+                None if is_past_damage => serve_recall_past_damage(step, &place),
                 None => serve_read(step, &place, known, bodies),
             });
             let reply = Message::ReadReply { op, result };
@@ -127,8 +130,21 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
     }
 }
 
-fn serve_recall(step: &ReplicaStep<'_>, place: &Place) -> Result<ReadResult, Refusal> {
-    let record = match serve_read(step, place, None, WantedBodies::None)? {
+/// Recalls a key of which this member has a damaged copy. An unreadable record is reported as none. A home also begins
+/// to repair its copy, which cannot start a loop, because no repair sends this request.
+fn serve_recall_past_damage(step: &mut ReplicaStep<'_>, place: &Place) -> Result<ReadResult, Refusal> {
+    if step.buckets().is_home_of(step.me(), place) {
+        step.io_mut().follow_ups.read_repairs.push(place.clone());
+    }
+    match serve_recall(step, place, WantedBodies::None) {
+        Err(Refusal::Damaged) => Ok(ReadResult::Recalled(Box::new(recollect(step, place, Record::new())))),
+        recalled => recalled,
+    }
+}
+
+/// The `checked` bodies are read but not sent, so that the asking member learns of their damage.
+fn serve_recall(step: &ReplicaStep<'_>, place: &Place, checked: WantedBodies) -> Result<ReadResult, Refusal> {
+    let record = match serve_read(step, place, None, checked)? {
         ReadResult::Copy(copy) => copy.record,
         _ => Record::new(),
     };

@@ -15,7 +15,7 @@ use crate::types::invariant::invariant;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::record::Record;
-use crate::types::storage::{Batch, WriteSeq};
+use crate::types::storage::{Batch, ReadError, WriteSeq};
 use crate::wire::message::{Message, MultipartRow, RecordCopy, Refusal, ReplicaWrite, WritePurpose, WriteReceipt};
 
 pub(super) fn serve_write(step: &mut ReplicaStep<'_>, from: NodeId, write: &ReplicaWrite, settings_version: u64) {
@@ -73,6 +73,38 @@ pub(super) fn serve_write(step: &mut ReplicaStep<'_>, from: NodeId, write: &Repl
             );
         }
     }
+}
+
+/// Serves a salvage's write to a home whose copy is damaged (rule R6). A plain merge would keep the damaged bodies of
+/// the siblings that it knows, and would fail on an unreadable record.
+pub(super) fn serve_mend(step: &mut ReplicaStep<'_>, from: NodeId, write: &ReplicaWrite, settings_version: u64) {
+    match mend(step, from, write) {
+        Ok(()) => serve_write(step, from, write, settings_version),
+        Err(refusal) => {
+            let (op, result) = (write.op, Err(refusal));
+            step.reply(from, Message::WriteReply { op, result });
+        }
+    }
+}
+
+fn mend(step: &mut ReplicaStep<'_>, from: NodeId, write: &ReplicaWrite) -> Result<(), Refusal> {
+    let ReplicaWrite { place, copy, .. } = write;
+    if step.disk_mut().refuses_more() {
+        return Err(Refusal::Overloaded);
+    }
+    step.disk().refuse_if_unconfirmed()?;
+    role_of(step, place, &[])?;
+    refuse_future_ticks(step, from, place, &copy.record)?;
+    refuse_if_full(step, copy, WritePurpose::Repair)?;
+    match step.rows().read_copy(place) {
+        _ if copy.record.version() != place.version => return Err(Refusal::Malformed),
+        Ok(Some(_)) | Err(ReadError::Corrupt) => step.write_over_damage(place, copy)?,
+        Ok(None) => {}
+        Err(error) => return Err(error.into()),
+    }
+    // The repair clears the key from this disk's known damage, and passes the copy on to homes that lack it.
+    step.io_mut().follow_ups.read_repairs.push(place.clone());
+    Ok(())
 }
 
 /// Merges a member's write into this node's copy.

@@ -48,6 +48,7 @@ struct Story {
     members: Vec<u64>,
     offer: RecordOffer,
     answers: BTreeMap<NodeId, Recollection>,
+    damaged: BTreeSet<NodeId>,
 }
 
 impl Story {
@@ -79,6 +80,7 @@ impl Story {
             members: members.to_vec(),
             offer,
             answers: members.iter().map(|id| (NodeId(*id), answer(id))).collect(),
+            damaged: BTreeSet::new(),
         }
     }
 
@@ -94,6 +96,7 @@ impl Story {
             settings: self.offer.disk.layout.default_settings(),
             layout: &layout,
             answers: &self.answers,
+            damaged: &self.damaged,
         };
         evidence.verdict()
     }
@@ -112,6 +115,19 @@ fn a_record_returns_only_if_as_many_homes_lack_it_as_acknowledge_a_write() {
     assert_eq!(one_lost.verdict(), Verdict::Returns);
     let wiped = Story::with_members(&[1, 3, 4]).where_member(1, |answer| answer.born_ms = 5_000);
     assert_eq!(wiped.verdict(), Verdict::Returns);
+}
+
+#[test]
+fn a_home_with_an_unreadable_record_has_lost_it() {
+    let mut story = Story::with_members(&[2, 3, 4]);
+    story.damaged.insert(NodeId(3));
+    assert_eq!(story.verdict(), Verdict::Returns);
+    let mut deleted = story.where_member(3, |answer| answer.erased_ms = 10_000);
+    assert_eq!(deleted.verdict(), Verdict::Withheld);
+    deleted = deleted.where_member(3, |answer| answer.erased_ms = 0);
+    let removal = Sibling::removal(sibling_at(1_000).dot);
+    deleted.offer.copy.record = Record::from_parts(Context::new(), Vec::from([removal]));
+    assert_eq!(deleted.verdict(), Verdict::Known);
 }
 
 #[test]

@@ -101,7 +101,7 @@ const fn disk_of(offer: &SalvageOffer) -> Option<&Arc<OldDisk>> {
     match offer {
         SalvageOffer::Chunk(chunk) => chunk.disk.as_ref(),
         SalvageOffer::Pieces(..) => None,
-        SalvageOffer::Record(record) => Some(&record.disk),
+        SalvageOffer::Record(record) | SalvageOffer::Earlier(record) => Some(&record.disk),
     }
 }
 
@@ -119,8 +119,8 @@ fn write_offer(to: &mut Encoder, offer: &SalvageOffer) {
             header.write(to);
             pieces.write(to);
         }
-        SalvageOffer::Record(record) => {
-            to.u8(2);
+        SalvageOffer::Record(record) | SalvageOffer::Earlier(record) => {
+            to.u8(if matches!(offer, SalvageOffer::Record(_)) { 2 } else { 3 });
             record.place.write(to);
             record.copy.write(to);
             record.owed.write(to);
@@ -140,15 +140,20 @@ fn read_offer(from: &mut Decoder<'_>, disk: Option<Arc<OldDisk>>) -> Result<Salv
             disk,
         }),
         1 => SalvageOffer::Pieces(Field::read(from)?, Field::read(from)?),
-        2 => SalvageOffer::Record(RecordOffer {
-            place: Field::read(from)?,
-            copy: Field::read(from)?,
-            owed: Field::read(from)?,
-            erased_ms: Field::read(from)?,
-            is_preview: Field::read(from)?,
-            disk: disk.ok_or(NO_DISK)?,
-        }),
+        2 => SalvageOffer::Record(read_record(from, disk)?),
+        3 => SalvageOffer::Earlier(read_record(from, disk)?),
         tag => return Err(DecodeError::BadTag { what: "offer", tag }),
+    })
+}
+
+fn read_record(from: &mut Decoder<'_>, disk: Option<Arc<OldDisk>>) -> Result<RecordOffer, DecodeError> {
+    Ok(RecordOffer {
+        place: Field::read(from)?,
+        copy: Field::read(from)?,
+        owed: Field::read(from)?,
+        erased_ms: Field::read(from)?,
+        is_preview: Field::read(from)?,
+        disk: disk.ok_or(NO_DISK)?,
     })
 }
 

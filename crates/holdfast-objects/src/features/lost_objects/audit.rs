@@ -1,25 +1,23 @@
-//! Checks all versions of all objects for lost chunks. A scrub reads only what a disk has, and a comparison finds only
-//! what some member has, so neither notices a chunk that all members lack.
+//! Walks all versions of all objects for a repair or a job, and sums up the verdicts (rule U1). A scrub reads only what a
+//! disk has, and a comparison finds only what some member has, so neither notices what all members lack.
 //!
 //! **Weak**: one node lists all keys, and a restart of that node ends the audit.
 
 use std::collections::BTreeSet;
 
-use futures_util::future::join_all;
-use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::content::BodyForm;
-use holdfast_core::types::ids::ObjectKey;
+use holdfast_core::types::bucket::{Bucket, BucketState};
+use holdfast_core::types::ids::{ObjectKey, VersionId};
 use holdfast_core::types::repair::NAMED_MAX;
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use tracing::{info, warn};
 
-use super::{CheckDepth, LostKey, LostObjects};
+use super::check::{Check, Verdict, WITHOUT_BODY};
+use super::walk::is_of_clients;
+use super::{CheckDepth, CheckPosition, LostKey, LostObjects};
 use crate::error::{BackendResult, OperationError};
 use crate::server::Operator;
-use crate::storage::listing::{VersionPage, VersionPosition, VersionQuery, page_of_versions};
-
-pub(super) const OBJECTS_AT_ONCE: usize = 8;
+use crate::storage::listing::{VersionPosition, VersionQuery, page_of_versions};
 
 #[derive(Clone, Default, Debug)]
 pub struct AuditReport {
@@ -64,7 +62,19 @@ impl LostObjects {
         self.audit(Some(repair), damaged).await;
     }
 
+    /// Marks what is lost among the keys that a repair could not heal, on a node that leaves the audit to another one.
+    pub async fn audit_unhealed(&self, _: Operator, damaged: &[ObjectKey]) {
+        if damaged.len() >= NAMED_MAX {
+            self.audit(None, damaged).await;
+        } else if !damaged.is_empty()
+            && let Err(error) = self.check_keys(damaged).await.and(self.recount().await)
+        {
+            warn!("not all objects could be checked for lost data: {error}");
+        }
+    }
+
     /// Checks all objects for lost data. Those in `damaged` are read whole, as a scrub could not repair a copy of them.
+    /// If that list is full, any object may be missing from it, so all are read whole.
     pub(crate) async fn audit(&self, repair: Option<u64>, damaged: &[ObjectKey]) -> AuditReport {
         let mut audit = Audit {
             lost: self,
@@ -72,6 +82,8 @@ impl LostObjects {
             report: AuditReport::default(),
             first_error: None,
         };
+        // The walk reports again whatever keeps these keys from being checked.
+        let _ = self.check_keys(damaged).await;
         let walked = audit.check_buckets(damaged).await;
         audit.note_failure(walked);
         let merged = audit.merge_marks().await;
@@ -94,78 +106,66 @@ impl LostObjects {
         audit.report
     }
 
-    /// The versions that can be lost: those with chunks, or with a master key that was given up. Inline bodies are
-    /// stored with their records, so they cannot be lost alone.
-    pub(super) async fn versions_to_check(&self, bucket: &Bucket, page: &VersionPage) -> Vec<LostKey> {
-        let mut versions = Vec::new();
-        for (key, record) in page.records() {
-            for sibling in record.siblings() {
-                if matches!(sibling.content.body, BodyForm::Manifest { .. })
-                    || self.keyring.has_given_up(&sibling.content.headers).await == Ok(true)
-                {
-                    versions.push(LostKey::of(bucket, key, record.version()));
-                    break;
-                }
+    /// Marks the lost versions of keys with a damaged copy. A walk can miss them: the damage may stop the listing, or
+    /// the homes that list may lack the key.
+    async fn check_keys(&self, damaged: &[ObjectKey]) -> BackendResult<()> {
+        let (registry, mut result) = (self.client.registry(), Ok(()));
+        for of in damaged {
+            let bucket = registry.bucket_by_id(of.bucket);
+            if let Some(bucket) = bucket.filter(|bucket| is_of_clients(bucket) && bucket.state != BucketState::Deleted)
+            {
+                result = result.and(self.check_key(bucket, &of.key).await);
             }
         }
-        versions
+        result
     }
 
-    /// Checks an object, and marks it if it is lost. Returns whether it is lost, and any error of checking or marking.
-    async fn check_and_mark(&self, bucket: &Bucket, object: &LostKey, depth: CheckDepth) -> (bool, BackendResult<()>) {
-        match self.find_loss(bucket, object, None, depth).await {
-            Ok(Some(span)) => (true, self.mark(object, span).await),
-            Ok(None) => (false, Ok(())),
-            Err(fault) => (false, Err(fault.into())),
+    async fn check_key(&self, bucket: &Bucket, key: &str) -> BackendResult<()> {
+        let mut versions = BTreeSet::from([VersionId::NULL]);
+        let mut next = bucket.settings.versioning.has_versions().then(VersionPosition::default);
+        while let Some(after) = next {
+            let query = VersionQuery {
+                prefix: key,
+                delimiter: "",
+                after,
+                count_max: PAGE_ENTRIES_MAX,
+            };
+            let page = page_of_versions(&self.client, bucket, query).await?.of_key(key);
+            versions.extend(page.versions().map(|listed| listed.version));
+            next = page.next;
         }
+        let check = Check {
+            depth: CheckDepth::Whole,
+            suspect: Some(WITHOUT_BODY),
+            listed: None,
+        };
+        for version in versions {
+            let object = LostKey::of(bucket, key, version);
+            if let Verdict::Lost(span) = self.judge(bucket, &object, check).await {
+                self.mark(&object, span).await?;
+            }
+        }
+        Ok(())
     }
 }
 
 impl Audit<'_> {
     async fn check_buckets(&mut self, damaged: &[ObjectKey]) -> BackendResult<()> {
-        for bucket in self.lost.client.buckets().await? {
-            // Skips the cluster's own buckets, which have no chunks. No client's bucket can begin with an underscore.
-            if !bucket.name.starts_with('_') {
-                let walked = self.check_bucket(&bucket, damaged).await;
-                self.note_failure(walked);
+        let depth = |bucket: &Bucket, key: &str| {
+            let is_named = |of: &ObjectKey| of.bucket == bucket.settings.id && of.key == key;
+            if damaged.len() >= NAMED_MAX || damaged.iter().any(is_named) {
+                CheckDepth::Whole
+            } else {
+                CheckDepth::FirstByte
             }
-        }
-        Ok(())
-    }
-
-    async fn check_bucket(&mut self, bucket: &Bucket, damaged: &[ObjectKey]) -> BackendResult<()> {
-        let (lost, mut next) = (self.lost, Some(VersionPosition::default()));
-        while let Some(after) = next {
-            let query = VersionQuery {
-                prefix: "",
-                delimiter: "",
-                after,
-                count_max: PAGE_ENTRIES_MAX,
-            };
-            let page = page_of_versions(&lost.client, bucket, query).await?;
-            self.report.checked += page.versions().filter(|version| !version.is_marker).count() as u64;
-            for objects in lost.versions_to_check(bucket, &page).await.chunks(OBJECTS_AT_ONCE) {
-                let mut checks = Vec::new();
-                for object in objects {
-                    let is_damaged = damaged
-                        .iter()
-                        .any(|of| of.bucket == bucket.settings.id && of.key == object.key);
-                    let depth = if is_damaged {
-                        CheckDepth::Whole
-                    } else {
-                        CheckDepth::FirstByte
-                    };
-                    checks.push(lost.check_and_mark(bucket, object, depth));
-                }
-                for (object, (is_lost, result)) in objects.iter().zip(join_all(checks).await) {
-                    self.report.checked = self.report.checked.saturating_sub((result.is_err() && !is_lost).into());
-                    self.note_failure(result);
-                    if is_lost {
-                        self.report.lost += 1;
-                        self.name(object.clone());
-                    }
-                }
-            }
+        };
+        let (buckets, mut next) = (self.lost.client.buckets().await?, Some(CheckPosition::default()));
+        while let Some(from) = next {
+            let page = self.lost.walk_page(&buckets, from, &depth).await;
+            self.report.checked += page.checked.saturating_sub(page.unchecked.len() as u64);
+            self.report.lost += page.lost.len() as u64;
+            page.lost.into_iter().for_each(|object| self.name(object));
+            page.errors.into_iter().for_each(|error| self.note_failure(Err(error)));
             self.publish();
             next = page.next;
         }

@@ -1,4 +1,5 @@
-//! Checks that every chunk of one version is on some member or can be rebuilt, and that its master key exists.
+//! Judges one version as readable, lost or unchecked, by its record, its small body or chunks, and its encryption key
+//! (rule U1). Every command, job and finding that calls an object lost does so by [`LostObjects::judge`].
 
 use std::time::Duration;
 
@@ -6,10 +7,12 @@ use futures_util::future::join_all;
 use holdfast_core::types::bucket::{Bucket, BucketSettings};
 use holdfast_core::types::content::{BodyForm, ManifestPart};
 use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId, RequestId, VersionId};
+use holdfast_core::types::record::Record;
 use holdfast_core::wire::format::rows::decode_manifest;
-use holdfast_core::wire::request::{Answer, Get, GetOutcome, ReadChunk, ReadFault, Request, WantedBodies};
+use holdfast_core::wire::request::{AUDIT_READ, Answer, Get, GetOutcome, ReadChunk, ReadFault, Request, WantedBodies};
 
 use super::LostObjects;
+use crate::error::OperationError;
 
 /// Chunks of one object that are probed at a time.
 const PROBES_AT_ONCE: usize = 16;
@@ -55,8 +58,8 @@ pub(crate) struct ChunkSpan {
     pub length: u32,
 }
 
-/// The placeholder for the lost range of an object that has its chunks, but whose master key was given up.
-const WITHOUT_KEY: ChunkSpan = ChunkSpan {
+/// The placeholder for the lost range of an object whose encryption key is gone.
+pub(super) const WITHOUT_KEY: ChunkSpan = ChunkSpan {
     id: ChunkId {
         part: PartId(0),
         index: 0,
@@ -64,6 +67,43 @@ const WITHOUT_KEY: ChunkSpan = ChunkSpan {
     from: 0,
     length: 0,
 };
+
+/// The placeholder for the lost range of an object whose record, small body or manifest is intact on no member.
+pub(super) const WITHOUT_BODY: ChunkSpan = ChunkSpan { from: 1, ..WITHOUT_KEY };
+
+/// How a version is checked, and what is known of it beforehand.
+#[derive(Clone, Copy)]
+pub(super) struct Check<'a> {
+    pub depth: CheckDepth,
+    /// What was found unreadable before. It is tried first, because a shallow check could miss it.
+    pub suspect: Option<ChunkSpan>,
+    /// The version's record, if a listing has just shown it. One intact copy of that record then suffices.
+    pub listed: Option<&'a Record>,
+}
+
+pub(super) enum Verdict {
+    /// The version can be read, or no longer exists.
+    Readable,
+    Lost(ChunkSpan),
+    Unchecked(Doubt),
+}
+
+/// Why a version could be proved neither readable nor lost.
+pub(super) enum Doubt {
+    /// A member that may have its data has not answered.
+    Data(ReadFault),
+    /// Its data are intact, but this server cannot get the encryption key now.
+    Key(OperationError),
+}
+
+impl From<Doubt> for OperationError {
+    fn from(doubt: Doubt) -> Self {
+        match doubt {
+            Doubt::Data(fault) => fault.into(),
+            Doubt::Key(error) => error,
+        }
+    }
+}
 
 impl CheckDepth {
     /// The distance in bytes between two probes within a part.
@@ -135,38 +175,68 @@ impl LostObjects {
         }
     }
 
-    /// Finds a lost range in any sibling of the object. `suspect` is probed first, because a shallow check would miss
-    /// damage in the middle of a chunk.
+    /// Judges a version. It is lost if any of its siblings is.
+    pub(super) async fn judge(&self, bucket: &Bucket, object: &LostKey, check: Check<'_>) -> Verdict {
+        match self.examine(bucket, object, check).await {
+            Ok(verdict) => verdict,
+            Err(ReadFault::Lost) => Verdict::Lost(WITHOUT_BODY),
+            Err(fault) => Verdict::Unchecked(Doubt::Data(fault)),
+        }
+    }
+
+    /// What is lost of a version that is marked or suspected, by a shallow check. A key that cannot be checked neither
+    /// makes nor clears a loss.
     pub(super) async fn find_loss(
         &self,
         bucket: &Bucket,
         object: &LostKey,
         suspect: Option<ChunkSpan>,
-        depth: CheckDepth,
     ) -> Result<Option<ChunkSpan>, ReadFault> {
-        let got = self.read_siblings(bucket, object).await?;
+        let check = Check {
+            depth: CheckDepth::Index,
+            suspect,
+            listed: None,
+        };
+        match self.judge(bucket, object, check).await {
+            Verdict::Readable => Ok(None),
+            Verdict::Lost(span) => Ok(Some(span)),
+            Verdict::Unchecked(Doubt::Key(_)) => Ok(suspect.filter(|span| *span == WITHOUT_KEY)),
+            Verdict::Unchecked(Doubt::Data(fault)) => Err(fault),
+        }
+    }
+
+    async fn examine(&self, bucket: &Bucket, object: &LostKey, check: Check<'_>) -> Result<Verdict, ReadFault> {
+        let got = if check.suspect == Some(WITHOUT_BODY) {
+            self.read_from_all(get_of(bucket, object)).await?
+        } else {
+            self.read_siblings(bucket, object, check.listed).await?
+        };
+        let mut if_intact = Verdict::Readable;
         for sibling in got.record.siblings() {
-            match self.keyring.has_given_up(&sibling.content.headers).await {
-                Ok(true) => return Ok(Some(WITHOUT_KEY)),
-                // Without the master key we can still check chunks, but an object lost with its key must stay marked.
-                Err(_) if suspect == Some(WITHOUT_KEY) => return Ok(suspect),
-                Ok(false) | Err(_) => {}
+            match self.keyring.has_lost_key(&sibling.content.headers).await {
+                Ok(true) => return Ok(Verdict::Lost(WITHOUT_KEY)),
+                Ok(false) => {}
+                Err(error) => if_intact = Verdict::Unchecked(Doubt::Key(error)),
             }
         }
         let parts = parts_of(&got)?;
-        if let Some(span) = suspect.filter(|span| has_chunk(&parts, span))
+        if let Some(span) = check.suspect.filter(|span| has_chunk(&parts, span))
             && !self.is_stored(bucket.settings, span, None).await?
         {
-            return Ok(Some(span));
+            return Ok(Verdict::Lost(span));
         }
         for part in &parts {
-            if let Some(span) = self.find_loss_in(bucket.settings, part, depth).await? {
+            if let Some(span) = self.find_loss_in(bucket.settings, part, check.depth).await? {
                 // Confirm that the lost chunk is still in use, as the object may have been replaced meanwhile.
-                let is_live = has_chunk(&parts_of(&self.read_siblings(bucket, object).await?)?, &span);
-                return Ok(is_live.then_some(span));
+                let is_live = has_chunk(&parts_of(&self.read_siblings(bucket, object, None).await?)?, &span);
+                return Ok(if is_live {
+                    Verdict::Lost(span)
+                } else {
+                    Verdict::Readable
+                });
             }
         }
-        Ok(None)
+        Ok(if_intact)
     }
 
     async fn find_loss_in(
@@ -195,20 +265,56 @@ impl LostObjects {
         Ok(None)
     }
 
-    async fn read_siblings(&self, bucket: &Bucket, object: &LostKey) -> Result<GetOutcome, ReadFault> {
-        // Without versions the null version is the current one, so the read needs no id.
-        let needs_id = bucket.settings.versioning.has_versions() || !object.version.is_null();
+    /// Reads a version's record with the small bodies and manifests of all siblings.
+    async fn read_siblings(
+        &self,
+        bucket: &Bucket,
+        object: &LostKey,
+        listed: Option<&Record>,
+    ) -> Result<GetOutcome, ReadFault> {
         let get = Get {
-            settings: bucket.settings,
-            key: ObjectKey {
-                bucket: bucket.settings.id,
-                key: object.key.clone(),
-            },
-            r: None,
-            bodies: WantedBodies::All,
-            version: needs_id.then_some(object.version),
+            r: listed.map(|_| 1),
+            ..get_of(bucket, object)
         };
-        self.client.get(get).await
+        let dots = |record: &Record| Vec::from_iter(record.siblings().iter().map(|sibling| sibling.dot));
+        match self.client.get(get).await {
+            Ok(got) if listed.is_none_or(|listed| dots(listed) == dots(&got.record)) => Ok(got),
+            // Another record than the listed one may come from a home that lacks what a damaged one has.
+            Ok(_) | Err(ReadFault::Damaged) => self.read_from_all(get_of(bucket, object)).await,
+            Err(fault) => Err(fault),
+        }
+    }
+
+    /// Asks every member for a version. Fails with [`ReadFault::Lost`] if none has it intact.
+    async fn read_from_all(&self, get: Get) -> Result<GetOutcome, ReadFault> {
+        let read = || async {
+            let request = Request::WholeGet(get.clone());
+            match self.client.handle(AUDIT_READ, PROBE_DEADLINE_MS, request).await {
+                Some(Answer::WholeGot(got, _)) => Ok(*got),
+                Some(Answer::ReadFailed(fault)) => Err(fault),
+                _ => Err(ReadFault::Overloaded),
+            }
+        };
+        match read().await {
+            // Reads twice, because one read can miss a hint during its handoff.
+            Err(ReadFault::Lost) => read().await,
+            found => found,
+        }
+    }
+}
+
+pub(super) fn get_of(bucket: &Bucket, object: &LostKey) -> Get {
+    // Without versions the null version is the current one, so the read needs no id.
+    let needs_id = bucket.settings.versioning.has_versions() || !object.version.is_null();
+    Get {
+        settings: bucket.settings,
+        key: ObjectKey {
+            bucket: bucket.settings.id,
+            key: object.key.clone(),
+        },
+        r: None,
+        bodies: WantedBodies::All,
+        version: needs_id.then_some(object.version),
     }
 }
 

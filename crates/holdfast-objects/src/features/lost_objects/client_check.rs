@@ -6,7 +6,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::ChunkId;
 use holdfast_core::wire::request::ReadFault;
 
-use super::{CheckDepth, ChunkSpan, LostKey, LostObjects};
+use super::{ChunkSpan, LostKey, LostObjects};
 use crate::features::FeatureState;
 use crate::operations::{FoundObject, ObjectRef};
 
@@ -32,14 +32,16 @@ impl<'a> LossCheck<'a> {
         }
     }
 
-    /// Whether a sibling of the object is unreadable, because a chunk or its master key is missing. If so, a background
+    /// Whether an earlier check has marked the object as lost. It may have been replaced since.
+    pub const fn is_marked(&self) -> bool {
+        self.suspect.is_some()
+    }
+
+    /// Whether a sibling of the object is unreadable, because its data or its encryption key are gone. If so, a background
     /// task marks the object as lost.
     pub async fn is_lost(&self) -> Result<bool, ReadFault> {
         let Self { lost, object, .. } = self;
-        let Some(span) = lost
-            .find_loss(self.bucket, object, self.suspect, CheckDepth::Index)
-            .await?
-        else {
+        let Some(span) = lost.find_loss(self.bucket, object, self.suspect).await? else {
             return Ok(false);
         };
         lost.report(object.clone(), span);

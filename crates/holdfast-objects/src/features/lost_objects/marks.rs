@@ -17,7 +17,7 @@ use holdfast_core::wire::request::{Get, Put, PutValue, ReadFault, WantedBodies};
 use holdfast_node::random::random_u128;
 use tracing::error;
 
-use super::{CheckDepth, ChunkSpan, LostKey, LostObjects};
+use super::{ChunkSpan, LostKey, LostObjects};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::names::request_id;
@@ -100,7 +100,7 @@ impl LostObjects {
 
     async fn check_again(&self, object: &LostKey, span: Option<ChunkSpan>) -> Result<Option<ChunkSpan>, ReadFault> {
         match self.client.bucket(&object.bucket).await? {
-            Some(bucket) => self.find_loss(&bucket, object, span, CheckDepth::Index).await,
+            Some(bucket) => self.find_loss(&bucket, object, span).await,
             None => Ok(None),
         }
     }
@@ -144,11 +144,9 @@ impl LostObjects {
     }
 
     pub(super) async fn mark(&self, object: &LostKey, span: ChunkSpan) -> BackendResult<()> {
-        if self
-            .marked_span(object)
-            .await?
-            .is_some_and(|known| known.id.part == span.id.part)
-        {
+        // The placeholders for a lost key and a lost body have the same part.
+        let is_same = |known: ChunkSpan| known.id.part == span.id.part && (span.id.part != PartId(0) || known == span);
+        if self.marked_span(object).await?.is_some_and(is_same) {
             return Ok(());
         }
         let LostKey { bucket, key, version } = object;

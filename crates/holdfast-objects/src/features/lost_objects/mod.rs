@@ -1,24 +1,25 @@
-//! Finds and remembers objects whose record exists while a chunk of their body is on no member (rule D11),
-//! or while their master key was given up.
+//! Finds and remembers objects that can never be read again, because no member has an intact record, small body or
+//! chunk of them, or because their encryption key is gone (rules U1, D11).
 //!
-//! `check.rs` examines one object, `audit.rs` all of them, and `marks.rs` stores the findings in the
-//! cluster. `jobs.rs` drops the marks of objects that were restored or deleted. `client_check.rs` serves the front ends.
-//! `salvage.rs` takes what old disks offer, and `readability.rs` then checks all objects page by page (rule R6).
+//! `check.rs` judges one version, and `walk.rs` all of them, page by page. `audit.rs` runs that walk for a repair, and
+//! `marks.rs` stores the findings in the cluster. `jobs.rs` drops the marks of objects that were restored or deleted. `client_check.rs` serves the front ends.
+//! `salvage.rs` takes what old disks offer, and `earlier.rs` puts an earlier object in the place of a lost one (rule R6).
 //!
-//! Each version of a key is checked and marked on its own. Nothing here writes to the object, so a lost version
+//! Each version of a key is checked and marked on its own. No check writes to the object, so a lost version
 //! stays listed, and stays marked while a lock forbids its removal.
 //!
-//! **Invariant**: an object counts as lost only if every member has answered for the chunk.
+//! **Invariant**: an object counts as lost only by proof: every member has answered, or a majority lacks its key.
 //!
 //! **Weak**: a loss is unknown until a read, a sync, a repair or the audit after a removal meets it.
 
 mod audit;
 mod check;
 mod client_check;
+mod earlier;
 pub(super) mod jobs;
 mod marks;
-mod readability;
 mod salvage;
+mod walk;
 
 use std::sync::Arc;
 
@@ -34,8 +35,8 @@ pub use check::LostKey;
 pub(crate) use check::{CheckDepth, ChunkSpan};
 pub use client_check::LossCheck;
 pub use marks::{MARK_PREFIX, lost_count};
-pub use readability::{CheckPosition, CheckedPage};
 pub use salvage::take_offers;
+pub use walk::{CheckPosition, CheckedPage};
 
 /// Limits the background tasks that mark losses found by reads. A loss beyond the limit is marked by a later read.
 const REPORTS_MAX: usize = 64;

@@ -32,6 +32,7 @@ async fn take_offer(lost: &LostObjects, node: &RunningNode, offer: SalvageOffer)
     match offer {
         SalvageOffer::Chunk(chunk) => take_chunk_offer(lost, node, chunk).await,
         SalvageOffer::Record(record) if record.is_preview => preview_record(lost, node, record).await,
+        SalvageOffer::Earlier(record) => Box::pin(lost.take_earlier(&record)).await,
         other => node.salvage(other).await,
     }
 }

@@ -1,13 +1,14 @@
 //! `holdfast salvage` on the directories of removed, failing or copied members: it offers what they hold to the running
 //! cluster, which takes what it has lost (rule R6). The core makes every decision.
 //!
-//! `source.rs` opens the directories. `records.rs` and `pieces.rs` make the offers, `check.rs` asks what is still lost, and
-//! `report.rs` prints all that.
+//! `source.rs` opens the directories. `records.rs` and `pieces.rs` make the offers, `check.rs` asks what is still lost,
+//! `earlier.rs` looks for substitutes, and `report.rs` prints all that.
 //!
 //! **Invariants**: nothing is written to a directory. The command keeps no state, so it can be interrupted and repeated.
 
 mod check;
 mod cluster;
+mod earlier;
 mod pieces;
 mod records;
 mod report;
@@ -21,19 +22,30 @@ use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::print::note;
 
+use check::CheckedCluster;
 use cluster::TargetCluster;
+use earlier::OlderRecords;
 use records::{RecordPass, offer_records};
 use report::SalvageReport;
 use source::SourceDisk;
 
-/// Offers what the data `directories` hold to the cluster. With `is_confirmed`, records return without a prompt.
-pub async fn run(directories: &[PathBuf], is_confirmed: bool, rest: &RestArgs, json: bool) -> Result<(), Failure> {
+/// What the operator has agreed to on the command line.
+#[derive(Clone, Copy)]
+pub struct Consent {
+    /// Records return without a prompt.
+    pub records: bool,
+    /// Earlier objects replace lost ones without a prompt.
+    pub earlier: bool,
+}
+
+/// Offers what the data `directories` hold to the cluster.
+pub async fn run(directories: &[PathBuf], consent: Consent, rest: &RestArgs, json: bool) -> Result<(), Failure> {
     directories.iter().try_for_each(|data| source::refuse_if_in_use(data))?;
     let cluster = TargetCluster::connect(rest).await?;
     let disks = directories.iter().map(|data| SourceDisk::open(data, cluster.id));
     let disks = disks.collect::<Result<Vec<_>, _>>()?;
-    let mut report = SalvageReport::new(json);
-    match save(&cluster, &disks, is_confirmed, &mut report).await {
+    let mut report = SalvageReport::new(json, directories, consent);
+    match save(&cluster, &disks, consent, &mut report).await {
         Ok(()) => report.finish(&disks),
         Err(failure) => Err(report.interrupted_by(failure)),
     }
@@ -42,10 +54,10 @@ pub async fn run(directories: &[PathBuf], is_confirmed: bool, rest: &RestArgs, j
 async fn save(
     cluster: &TargetCluster,
     disks: &[SourceDisk],
-    is_confirmed: bool,
+    consent: Consent,
     report: &mut SalvageReport,
 ) -> Result<(), Failure> {
-    if is_confirmed {
+    if consent.records {
         offer_records(cluster, disks, RecordPass::WriteAll, report).await?;
     } else {
         let mut shown = BTreeSet::new();
@@ -61,5 +73,36 @@ async fn save(
         }
     }
     pieces::offer_pieces(cluster, disks, report).await?;
-    check::find_unreadable(cluster, report).await
+    let mut checked = CheckedCluster::check(cluster, report).await?;
+    if save_lost(cluster, disks, &checked.lost_keys(), consent, report).await? {
+        checked = CheckedCluster::check(cluster, report).await?;
+    }
+    checked.add_to(report)?;
+    if report.needs_nothing_of(disks) {
+        report.note_erasable(check::erasable_paths(cluster, disks).await);
+    }
+    Ok(())
+}
+
+/// Makes the offers again for the objects that the check has found lost, because their damage may have been unknown
+/// until then. Returns whether the cluster has taken anything.
+async fn save_lost(
+    cluster: &TargetCluster,
+    disks: &[SourceDisk],
+    keys: &BTreeSet<&str>,
+    consent: Consent,
+    report: &mut SalvageReport,
+) -> Result<bool, Failure> {
+    if keys.is_empty() {
+        return Ok(false);
+    }
+    let (saved_before, older) = (report.saved_count(), OlderRecords::find(disks, keys));
+    older.mend_bodies(cluster, report).await?;
+    report.forget_unsaved_pieces();
+    pieces::offer_pieces(cluster, disks, report).await?;
+    // An earlier object is the last resort, because it would supersede all that another run can save of its key.
+    if !report.can_save_more() {
+        older.offer_earlier(cluster, consent, report).await?;
+    }
+    Ok(report.saved_count() > saved_before)
 }

@@ -15,10 +15,13 @@ use super::report::{ObjectFinding, ObjectName, SalvageReport};
 use super::source::{SourceDisk, SourceStore};
 
 /// How many records one salvage request lists, without their bodies. With the longest headers they take 8 MiB.
-const PAGE_RECORDS: usize = 512;
+pub const PAGE_RECORDS: usize = 512;
 
 /// A batch of wanted records is sent once their bodies add up to this many bytes.
 const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// How many records one request carries whose bodies replace damaged ones. A manifest may take about 1 MiB.
+const MENDED_RECORDS: usize = 32;
 
 pub enum RecordPass<'a> {
     /// A dry run, which collects the records that the salvage would restore, to show them to the operator.
@@ -59,8 +62,8 @@ pub async fn offer_records(
         let Some(last) = page.last() else { break };
         let share = f64::from(last.place.partition.0) / last.disk.layout.partition_count() as f64;
         report.advance(page.len() as u64, Some(share));
-        let outcomes = cluster.offer(page.iter().cloned().map(SalvageOffer::Record).collect());
-        for (outcome, mut offer) in outcomes.await?.into_iter().zip(page) {
+        let outcomes = offer_and_mend(cluster, &sources, &page, report).await?;
+        for (outcome, mut offer) in outcomes.into_iter().zip(page) {
             match outcome {
                 SalvageOutcome::WantsRecord(bucket) if pass.only_previews(&offer.place) => {
                     report.list(ObjectFinding::Previewed, &name_of(bucket, &offer))?;
@@ -89,7 +92,36 @@ pub async fn offer_records(
     Ok(())
 }
 
-fn name_of(bucket: String, offer: &RecordOffer) -> ObjectName {
+/// Previews records, and gives the cluster the small bodies that it has damaged. That needs no consent, because the
+/// cluster's own records name those bodies. Returns the outcome for each record after that.
+pub async fn offer_and_mend(
+    cluster: &TargetCluster,
+    sources: &[OldSource<'_>],
+    page: &[RecordOffer],
+    report: &mut SalvageReport,
+) -> Result<Vec<SalvageOutcome>, Failure> {
+    let preview = || cluster.offer(page.iter().cloned().map(SalvageOffer::Record).collect());
+    let outcomes = preview().await?;
+    let wanted = (page.iter().zip(&outcomes)).filter(|(_, outcome)| matches!(outcome, SalvageOutcome::WantsPieces(_)));
+    let wanted = Vec::from_iter(wanted.map(|(offer, _)| offer));
+    if wanted.is_empty() {
+        return Ok(outcomes);
+    }
+    for some in wanted.chunks(MENDED_RECORDS) {
+        let with_bodies = some.iter().filter_map(|offer| {
+            let mut offer = (*offer).clone();
+            let is_intact = OldSource::add_bodies(sources, &mut offer);
+            offer.is_preview = true;
+            is_intact.then_some(SalvageOffer::Record(offer))
+        });
+        for outcome in cluster.offer(with_bodies.collect()).await? {
+            report.note_body_outcome(&outcome);
+        }
+    }
+    preview().await
+}
+
+pub fn name_of(bucket: String, offer: &RecordOffer) -> ObjectName {
     let version = offer.place.version;
     ObjectName {
         bucket,

@@ -3,16 +3,21 @@
 //! Objects are printed as they are met, so the report keeps only counts. `docs/operate/damage.md` promises the JSON
 //! fields and the exit codes.
 
-use std::collections::BTreeMap;
+mod next;
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use holdfast_client::types::advice::Advice;
 use holdfast_core::wire::message::Refusal;
 use holdfast_core::wire::salvage::SalvageOutcome;
-use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::{Printer, note};
 use holdfast_terminal::wording::{amount, grouped, some_of};
 use serde_json::{Value, json};
 
+use super::Consent;
 use super::source::SourceDisk;
 use crate::salvage::progress::Progress;
 
@@ -32,6 +37,9 @@ pub enum ObjectFinding {
     Undecryptable,
     /// The record's bucket does not exist in the cluster, or the record is a version and the bucket is unversioned.
     WithoutBucket,
+    /// The old disk's object can replace a later one that is lost, but the operator has not confirmed that.
+    Earlier,
+    Reverted,
     Lost,
     Unavailable,
 }
@@ -46,6 +54,8 @@ impl ObjectFinding {
             Self::Damaged => ("damaged", "incomplete on the old disks:"),
             Self::Undecryptable => ("undecryptable", "encrypted by a key that the cluster lacks:"),
             Self::WithoutBucket => ("without_bucket", "needs its bucket or its versioning:"),
+            Self::Earlier => ("earlier", "lost, but has an earlier object:"),
+            Self::Reverted => ("reverted", "put back the earlier object:"),
             Self::Lost => ("lost", "still lost:"),
             Self::Unavailable => ("unavailable", "not readable now:"),
         }
@@ -94,13 +104,18 @@ pub struct SalvageReport {
     saved_bytes: u64,
     damaged_pieces: u64,
     unsettled_records: Unsettled,
+    unsettled_bodies: Unsettled,
     unsettled_chunks: Unsettled,
     checked: u64,
     unlisted_buckets: Vec<String>,
+    directories: Vec<String>,
+    consent: Consent,
+    /// The directories that may be erased, or `None` unless the cluster needs none of them and is healthy.
+    erasable: Option<Vec<String>>,
 }
 
 impl SalvageReport {
-    pub fn new(json: bool) -> Self {
+    pub fn new(json: bool, directories: &[PathBuf], consent: Consent) -> Self {
         Self {
             out: Printer::for_changes(json),
             stage: None,
@@ -109,9 +124,13 @@ impl SalvageReport {
             saved_bytes: 0,
             damaged_pieces: 0,
             unsettled_records: Unsettled::default(),
+            unsettled_bodies: Unsettled::default(),
             unsettled_chunks: Unsettled::default(),
             checked: 0,
             unlisted_buckets: Vec::new(),
+            directories: directories.iter().map(|path| path.to_string_lossy().into()).collect(),
+            consent,
+            erasable: None,
         }
     }
 
@@ -179,22 +198,33 @@ impl SalvageReport {
         self.unsettled_records.note(outcome);
     }
 
+    pub const fn note_body_outcome(&mut self, outcome: &SalvageOutcome) {
+        self.note_stored(outcome);
+        self.unsettled_bodies.note(outcome);
+    }
+
     pub const fn note_piece_outcome(&mut self, outcome: &SalvageOutcome) {
+        self.note_stored(outcome);
+        self.unsettled_chunks.note(outcome);
+    }
+
+    const fn note_stored(&mut self, outcome: &SalvageOutcome) {
         if let SalvageOutcome::StoredPieces { count, bytes } = outcome {
             self.saved_pieces += *count;
             self.saved_bytes += *bytes;
         }
-        self.unsettled_chunks.note(outcome);
     }
 
     pub const fn note_damaged_piece(&mut self) {
         self.damaged_pieces += 1;
     }
 
-    pub fn note_checked(&mut self, count: u64, unlisted_bucket: Option<String>) {
-        self.checked += count;
-        self.unlisted_buckets.extend(unlisted_bucket);
-        self.advance(count, None);
+    pub fn note_checked(&mut self, count: u64, unlisted_buckets: Vec<String>) {
+        (self.checked, self.unlisted_buckets) = (count, unlisted_buckets);
+    }
+
+    pub fn note_erasable(&mut self, paths: Option<Vec<String>>) {
+        self.erasable = paths;
     }
 
     /// The warning to confirm before records are brought back, or `None` if the preview has found none.
@@ -210,11 +240,29 @@ impl SalvageReport {
     /// Resets the counts of the salvage's dry run, because the pass that restores the records counts them all again.
     pub fn forget_preview(&mut self) {
         self.counts.clear();
-        self.unsettled_records = Unsettled::default();
+        (self.unsettled_records, self.unsettled_bodies) = Default::default();
+    }
+
+    /// Resets the counts that another pass over the pieces finds again.
+    pub fn forget_unsaved_pieces(&mut self) {
+        (self.damaged_pieces, self.unsettled_chunks) = Default::default();
+    }
+
+    pub fn forget(&mut self, finding: ObjectFinding) {
+        self.counts.remove(&finding);
+    }
+
+    fn saved_records(&self) -> u64 {
+        self.count(ObjectFinding::Saved) + self.count(ObjectFinding::Reverted)
+    }
+
+    /// How many pieces and records the cluster has taken so far.
+    pub fn saved_count(&self) -> u64 {
+        self.saved_pieces + self.saved_records()
     }
 
     fn saved_text(&self) -> String {
-        let (pieces, records) = (self.saved_pieces, self.count(ObjectFinding::Saved));
+        let (pieces, records) = (self.saved_pieces, self.saved_records());
         let bytes = show_bytes(self.saved_bytes);
         format!(
             "{} ({bytes}) and {}",
@@ -224,7 +272,7 @@ impl SalvageReport {
     }
 
     fn changes(&self) -> Changes {
-        if self.saved_pieces + self.count(ObjectFinding::Saved) == 0 {
+        if self.saved_count() == 0 {
             return Changes::None;
         }
         Changes::Partial(format!("the cluster has taken {}, and keeps them", self.saved_text()))
@@ -236,76 +284,6 @@ impl SalvageReport {
             failure.advice
         );
         failure.with_advice(advice).changes(self.changes())
-    }
-
-    /// Why another run with the same disks may save more.
-    fn reason_to_repeat(&self) -> Option<(String, &'static str)> {
-        let (records, chunks) = (&self.unsettled_records, &self.unsettled_chunks);
-        let unsettled = format!(
-            "{} and {}",
-            amount(records.count, "record"),
-            amount(chunks.count, "chunk")
-        );
-        Some(match records.refusal.or(chunks.refusal) {
-            _ if self.count(ObjectFinding::Previewed) > 0 => (
-                format!(
-                    "{} can be brought back",
-                    amount(self.count(ObjectFinding::Previewed), "record")
-                ),
-                "read the list above, and run the same command with --yes if you want them",
-            ),
-            _ if self.count(ObjectFinding::WithoutBucket) > 0 => (
-                format!(
-                    "the cluster has lost the bucket or the versioning of {}",
-                    amount(self.count(ObjectFinding::WithoutBucket), "record")
-                ),
-                "create the buckets above again, enable versioning where a version is named, and run the same command \
-                 again",
-            ),
-            Some(Refusal::DiskFull) => (
-                format!("the cluster had no room for {unsettled}"),
-                "free space or add a disk, and run the same command again",
-            ),
-            Some(refusal) => (
-                format!("members have refused {unsettled} ({refusal:?})"),
-                "see `holdfast cluster status`, and run the same command again",
-            ),
-            None if records.count + chunks.count > 0 => (
-                format!("{unsettled} must wait for members that do not answer"),
-                "bring those back, or give them up as `holdfast recover` says; then run the same command again",
-            ),
-            None if !self.unlisted_buckets.is_empty() => (
-                format!(
-                    "the objects of {} cannot be listed and checked",
-                    some_of(&self.unlisted_buckets)
-                ),
-                "bring the missing members back, or give them up as `holdfast recover` says; then run the same command \
-                 again",
-            ),
-            None => return None,
-        })
-    }
-
-    fn failure(&self) -> Option<Failure> {
-        let unreadable = self.count(ObjectFinding::Lost)
-            + self.count(ObjectFinding::Unavailable)
-            + self.count(ObjectFinding::Damaged);
-        let undecryptable = self.count(ObjectFinding::Undecryptable);
-        let failure = match self.reason_to_repeat() {
-            Some((what, advice)) => Failure::new(what, advice).exit(Exit::Partly),
-            None if unreadable == 0 && undecryptable > 0 => Failure::new(
-                format!("the cluster cannot decrypt {}", amount(undecryptable, "record")),
-                "if the nodes lack their --master-key-file, give it to them and run the same command again. Otherwise \
-                 only the old disks have the key: keep them, and see \"Lost keys\" in docs/operate/damage.md",
-            ),
-            None if unreadable == 0 => return None,
-            None => Failure::new(
-                format!("{} cannot be read", amount(unreadable, "object")),
-                "if there are further old disks, or members that are down, run `holdfast salvage` with all of them at \
-                 once. Otherwise restore the objects above from a backup",
-            ),
-        };
-        Some(failure.changes(self.changes()))
     }
 
     fn summary_text(&self) -> String {
@@ -321,7 +299,7 @@ impl SalvageReport {
             lines.push(format!(
                 "Left out {count}: deletions, which you can repeat yourself, and objects that are locked or may have \
                  been deleted or changed since. If there are further old disks, name them all at once, which can prove \
-                 that an object was lost. Keep the old disks until you have checked that you miss none of those."
+                 that an object was lost."
             ));
         }
         let (lost, unavailable) = (self.count(ObjectFinding::Lost), self.count(ObjectFinding::Unavailable));
@@ -339,7 +317,7 @@ impl SalvageReport {
         lines.join("\n")
     }
 
-    fn summary_json(&self, damage: &[String]) -> Value {
+    fn summary_json(&self, damage: &[String], next: &Advice) -> Value {
         let count = |finding| self.count(finding);
         json!({
             "pieces": { "saved": self.saved_pieces, "bytes": self.saved_bytes, "damaged": self.damaged_pieces },
@@ -347,13 +325,15 @@ impl SalvageReport {
                 "saved": count(ObjectFinding::Saved), "previewed": count(ObjectFinding::Previewed),
                 "withheld": count(ObjectFinding::Withheld), "damaged": count(ObjectFinding::Damaged),
                 "undecryptable": count(ObjectFinding::Undecryptable), "without_bucket": count(ObjectFinding::WithoutBucket),
+                "earlier": count(ObjectFinding::Earlier), "reverted": count(ObjectFinding::Reverted),
             },
-            "unsettled": { "records": self.unsettled_records.count, "chunks": self.unsettled_chunks.count },
+            "unsettled": { "records": self.unsettled_records.count, "chunks": self.unsettled_piece_count() },
             "objects": {
                 "checked": self.checked, "lost": count(ObjectFinding::Lost), "unavailable": count(ObjectFinding::Unavailable),
                 "unlisted_buckets": self.unlisted_buckets,
             },
             "damage": damage,
+            "next": next,
         })
     }
 
@@ -367,7 +347,15 @@ impl SalvageReport {
         if !damage.is_empty() && !self.out.is_json() {
             note(format_args!("note: the old disks are damaged: {}", some_of(&damage)));
         }
-        let (text, value, failure) = (self.summary_text(), self.summary_json(&damage), self.failure());
+        let (mut text, failure) = (self.summary_text(), self.failure());
+        let next = match &failure {
+            Some(failure) => failure.next.as_deref().cloned().unwrap_or_default(),
+            None => self.advice_after_success(disks),
+        };
+        if failure.is_none() && !next.ways.is_empty() {
+            text = format!("{text}\nNext, {}.", next.text());
+        }
+        let value = self.summary_json(&damage, &next);
         self.out.lines(text, || value)?;
         self.out.finish()?;
         failure.map_or(Ok(()), Err)

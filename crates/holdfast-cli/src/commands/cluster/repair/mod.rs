@@ -31,7 +31,7 @@ use crate::commands::secrets::master_key::require_after_repair;
 
 /// Check all data now: every node reads its disk and compares it with the others
 ///
-/// Then one node checks that every object has its chunks, and names those whose data are lost.
+/// Then one node checks that every object has its data and its key, and names those that are lost.
 /// Ctrl-C ends only the watching. Run the command again to see the progress.
 #[derive(Args, Debug)]
 pub struct RepairArgs {
@@ -102,8 +102,11 @@ pub async fn run(args: RepairArgs, json: bool) -> Result<(), Failure> {
         .cluster()
         .await
         .map(|cluster| RepairContext::of(&cluster));
-    print_result(&members, &context.unwrap_or_default(), json)?;
-    require_after_repair(&args.rest.client()?).await
+    let context = RepairContext {
+        key_failure: require_after_repair(&args.rest.client()?).await.err(),
+        ..context.unwrap_or_default()
+    };
+    print_result(&members, &context, json)
 }
 
 /// The nodes to repair, each with its own REST endpoint.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use holdfast_client::field;
+use holdfast_client::types::advice::{Advice, AdviceStep};
 use holdfast_client::types::cluster::{ClusterJson, MemberJson};
 use holdfast_client::types::repair::{HealedJson, Repair, UnhealedKey};
 use holdfast_terminal::failure::{Changes, Exit, Failure};
@@ -101,7 +102,7 @@ fn stage_text(report: &Repair) -> String {
         ),
         "members" => comparing_text(report),
         "healing" => "waits for damaged copies to be healed".to_owned(),
-        "objects" => format!("checks the chunks of all objects: {checked} checked, {lost} lost"),
+        "objects" => format!("checks all objects: {checked} checked, {lost} lost"),
         _ => "is nearly done".to_owned(),
     }
 }
@@ -157,6 +158,8 @@ pub struct RepairContext {
     pub full: Vec<String>,
     /// Which further failures the cluster can tolerate now, in sentences.
     pub tolerance: String,
+    /// The failure with which the command ends because of the master key, unless data are lost or unhealed.
+    pub key_failure: Option<Failure>,
 }
 
 impl RepairContext {
@@ -170,6 +173,7 @@ impl RepairContext {
             members_are_disks: cluster.members_are_disks,
             full: full.map(place).collect(),
             tolerance: cluster.tolerance.clone().unwrap_or_default(),
+            key_failure: None,
         }
     }
 
@@ -248,21 +252,22 @@ pub fn summarize(members: &[RepairingNode], context: &RepairContext) -> RepairSu
         sentence.push_str(&format!(" {why}."));
     }
     sentence.extend(context.full_disks_text());
+    let failure = if lost > 0 {
+        let state = "lost objects stay listed, and reads of them fail".to_owned();
+        Some(Failure::advising(&sentence, advice_on_losses()).changes(Changes::Partial(state)))
+    } else {
+        // A missing master key leaves objects unchecked, and its own failure says more about that.
+        let key_failure = context.key_failure.clone().filter(|_| unhealed == 0);
+        key_failure.or_else(|| failure_of(&sentence, unhealed > 0, !skipped.is_empty(), context))
+    };
     let total = json!({
         "status": sentence, "nodes": over, "records": records, "chunks": chunks, "bytes": bytes,
         "damaged": damaged, "differences": differences,
         "healed": { "records": healed[0], "chunks": healed[1], "sent": healed[2] },
         "unhealed": { "count": unhealed, "keys": keys }, "left_out": skipped, "degraded": { "keys": degraded },
         "objects": { "checked": checked, "unchecked": unchecked }, "lost": { "count": lost, "keys": lost_keys },
+        "next": failure.as_ref().map(steps_of).unwrap_or_default(),
     });
-    let failure = if lost > 0 {
-        let advice = "if disks are out of service or were removed, run `holdfast salvage DIR...` on them; restore what \
-                      `holdfast repair --lost` lists from a backup";
-        let state = "lost objects stay listed, and reads of them fail".to_owned();
-        Some(Failure::new(&sentence, advice).changes(Changes::Partial(state)))
-    } else {
-        failure_of(&sentence, unhealed > 0, !skipped.is_empty(), context)
-    };
     RepairSummary {
         sentence,
         total,
@@ -270,27 +275,48 @@ pub fn summarize(members: &[RepairingNode], context: &RepairContext) -> RepairSu
     }
 }
 
+fn steps_of(failure: &Failure) -> Advice {
+    (failure.next.as_deref().cloned()).unwrap_or_else(|| failure.advice.as_str().into())
+}
+
+fn salvage_step() -> AdviceStep {
+    AdviceStep::run("salvage", ["salvage", "OLD_DISK"])
+        .followed_by(" with all disks that are out of service or removed")
+}
+
+fn advice_on_losses() -> Advice {
+    let restore = AdviceStep::new("restore_objects", "restore what it lists from a backup");
+    Advice::first([salvage_step()])
+        .otherwise([AdviceStep::run("list_lost", ["repair", "--lost"]), restore])
+        .caution("Erase no old disk.")
+}
+
 fn failure_of(sentence: &str, is_unhealed: bool, is_partial: bool, context: &RepairContext) -> Option<Failure> {
-    let state = |what: &str| Changes::Partial(what.to_owned());
+    let failure = |advice, state: &str| Failure::advising(sentence, advice).changes(Changes::Partial(state.to_owned()));
+    let again = || AdviceStep::run("repair", ["repair"]).followed_by(" again");
     if (is_unhealed || is_partial) && !context.full.is_empty() {
-        let advice = "enlarge the full disks or add one, and run `holdfast repair` again; `holdfast cluster status` \
-                      names any other cause";
-        let failure = Failure::new(sentence, advice).changes(state("what belongs on the full disks is still missing"));
+        let advice = Advice::first([
+            AdviceStep::new("make_room", "enlarge the full disks or add one"),
+            again(),
+        ])
+        .caution("`holdfast cluster status` names any other cause.");
+        let failure = failure(advice, "what belongs on the full disks is still missing");
         return Some(failure.exit(if is_unhealed { Exit::Failed } else { Exit::Partly }));
     }
     if is_unhealed {
-        let advice = "bring back every disk that may have a good copy, or run `holdfast salvage DIR` on it, and repair \
-                      again; keys without any good copy must come from a backup";
-        let failure = Failure::new(sentence, advice);
-        return Some(failure.changes(state("all other data is in order")));
+        let bring_back = AdviceStep::new("bring_back", "bring back every disk that may have a good copy");
+        let restore = AdviceStep::new("restore_objects", "restore the keys without a good copy from a backup");
+        let advice = Advice::first([bring_back, again()])
+            .otherwise([salvage_step(), again()])
+            .otherwise([restore]);
+        return Some(failure(advice, "all other data is in order"));
     }
     is_partial.then(|| {
-        Failure::new(
-            sentence,
-            "do what `holdfast cluster status` says, and run `holdfast repair` again",
-        )
-        .changes(state("what could be checked and compared is in order"))
-        .exit(Exit::Partly)
+        let advice = Advice::first([
+            AdviceStep::new("wait", "do what `holdfast cluster status` says"),
+            again(),
+        ]);
+        failure(advice, "what could be checked and compared is in order").exit(Exit::Partly)
     })
 }
 
