@@ -132,6 +132,20 @@ def place(site):
     return site.rest("GET", "/v1/encryption-keys")["master_key"]
 
 
+@soak
+def test_objects_are_unchecked_and_not_lost_while_vault_is_sealed(vault, new_site):
+    site = new_site(settings=as_lines(vault.settings()))
+    fill(site)
+    vault.kill()
+    vault.start()
+    restart(site, vault.settings())
+    wait_for_status(site.findings, lambda found: any(kind.startswith("master_key") for kind in found))
+    done = site.holdfast("repair", "--json", check=False)
+    summary = json.loads(done.stdout.splitlines()[-1])
+    assert (done.returncode, summary["objects"], summary["lost"]["count"]) == (4, {"checked": 1, "unchecked": 1}, 0)
+    assert site.holdfast("repair", "--lost").stdout == ""
+
+
 def test_bad_settings_name_their_cause(binary, work):
     (work / "empty").touch()
     usable = {"master_key_vault": "https://127.0.0.1:1", "vault_token_file": "token"}

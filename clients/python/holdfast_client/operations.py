@@ -825,7 +825,7 @@ class Operations(Transport):
     def list_lost_objects(self, *, after: str | None = None) -> models.LostPage:
         """List the objects whose data are lost
 
-        Their records exist, but no node has an intact copy of some chunk, or their master key was given up. The list has what reads
+        No node has an intact copy of their record, small body or some chunk, or their encryption key is gone. The list has what reads
         and repairs have found, in pages of 1,000, without what was written again or deleted since. In a bucket with versions, each
         lost version is listed until it is removed by its id. Needs an operator.
         """
@@ -834,8 +834,8 @@ class Operations(Transport):
     def check_objects(self, *, after: str | None = None) -> models.UnreadablePage:
         """Check a page of objects for missing data
 
-        The pages cover all buckets. The members' indexes are asked, so a piece counts unless its damage is known. What is lost joins
-        the list of lost objects. Needs an operator.
+        The pages cover all buckets. All data are read, and each encryption key is tried. What is lost joins the list of lost objects.
+        Needs an operator.
         """
         return self._json(Request("POST", "/v1/lost-objects/check", query={"after": after}))
 
