@@ -147,7 +147,7 @@ def test_without_the_old_disks_the_advice_gives_up_and_ends_at_a_backup(outage):
         shutil.rmtree(old)
     ending = outage.follow()
     assert "holdfast recover --give-up" in ending.steps, ending
-    assert "holdfast salvage" in ending.advice.action and ending.advice.action.endswith("from a backup."), ending
+    assert "holdfast salvage" in ending.advice.action and "from a backup" in ending.advice.action.split("Otherwise")[-1], ending
     listed = outage.machine.holdfast("repair", "--lost", check=False).stdout
     assert all(key in listed for key in DAMAGED), listed
     assert outage.readable() == outage.bodies.keys() - DAMAGED
@@ -167,5 +167,5 @@ def test_a_single_node_reports_damage_that_it_cannot_repair_also_after_a_restart
     machine.start([path])
     machine.wait_for(machine.findings, lambda found: "data_loss" in found)
     ending = advice.follow(machine, lambda *flags: machine.launch([path], *flags), set)
-    assert "restore them from a backup" in ending.advice.action and not ending.steps, ending
+    assert "restore the lost objects from a backup" in ending.advice.action and not ending.steps, ending
     assert "damaged-1" in machine.holdfast("repair", check=False).stdout
