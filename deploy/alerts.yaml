@@ -187,6 +187,12 @@ groups:
         annotations:
           summary: "a deletion has failed its safety check, and the data were kept"
           do: "remove no member; test the memory of that node, and report the error in its log as a bug. A restart clears this"
+      - alert: HoldfastUnsalvaged
+        expr: max by (job) (holdfast_health_finding{kind="unsalvaged"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "a refill was given up, and old records may hold the last copies of writes"
+          do: "run the `holdfast salvage` that `holdfast cluster status` names, and erase nothing before that"
       - alert: HoldfastCodingMismatch
         expr: max by (job) (holdfast_health_finding{kind="coding_mismatch"}) == 1
         labels: { severity: warning }

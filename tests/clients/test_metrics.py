@@ -44,6 +44,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastChunkShort": (found("chunk_short"), 20),
     "HoldfastChecksumsDiffer": (found("checksums_differ"), 20),
     "HoldfastDeletionRefused": (found("deletion_refused"), 20),
+    "HoldfastUnsalvaged": (found("unsalvaged"), 20),
     "HoldfastCodingMismatch": (found("coding_mismatch"), 20),
     "HoldfastNodeUnreachable": (found("node_unreachable"), 20),
     "HoldfastChangeStuck": (found("change_stuck"), 20),

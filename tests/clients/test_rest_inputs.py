@@ -754,7 +754,7 @@ def _(op: str, name: str) -> None:
     assert (answer.get("change") or ok("layout_status"))[name[1:]] == value
 
 
-@probe("recover", ".id .give_up .admit")
+@probe("recover", ".id .give_up .admit .accept_empty_registry")
 def _(op: str, name: str) -> None:
     # Nothing is broken here. test_recover.py and test_status_advice.py show what the inputs do after a failure.
     assert "proposal_outdated" in call(op, {".id": "former", ".give_up": True}).text

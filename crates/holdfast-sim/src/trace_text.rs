@@ -389,6 +389,8 @@ pub const fn input_kind(input: &Input) -> &'static str {
         Input::Repair => "repair",
         Input::Duty(_) => "duty",
         Input::GiveUpRefill => "give up",
+        Input::AcceptEmptyRegistry => "accept empty registry",
+        Input::UnsalvagedRows(_) => "unsalvaged rows",
         Input::Abandon(_) => "abandon",
         Input::Pinged(..) => "ping",
         Input::Link(..) => "link",

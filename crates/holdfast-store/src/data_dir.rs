@@ -8,7 +8,7 @@
 //! rows/       fjall: all keyspaces and the journal
 //! segments/   chunks
 //! rows.next/  replaces `rows` at the next open (module `old_copy`)
-//! old-copy-N/ the rows that were replaced
+//! old-copy-N/ the rows that were replaced; an empty file `old-copy-N.unsalvaged` says that they wait for a salvage
 //! mending/    new rows while `holdfast salvage` writes them (module `salvage`)
 //! ```
 //!

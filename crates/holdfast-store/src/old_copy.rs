@@ -32,6 +32,7 @@ use crate::rows::{KeyspaceId, RowStore};
 use crate::rows_link::rows_home;
 
 pub(crate) const OLD_COPY_PREFIX: &str = "old-copy-";
+const UNSALVAGED_EXTENSION: &str = "unsalvaged";
 /// Rows in one batch when rows are copied or removed in bulk. A row has some tens of kilobytes at most, so a batch
 /// stays smaller than a memtable.
 pub(crate) const ROWS_PER_BATCH: usize = 256;
@@ -66,8 +67,7 @@ pub fn old_copies(root: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
     let mut copies = Vec::new();
     for entry in fs::read_dir(rows_home(root)?)? {
         let path = entry?.path();
-        let name = path.file_name().and_then(|name| name.to_str());
-        if let Some(number) = name.and_then(|name| name.strip_prefix(OLD_COPY_PREFIX)?.parse().ok())
+        if let Some(number) = old_copy_number(&path)
             && path.join("rows").try_exists()?
         {
             copies.push((number, path));
@@ -75,6 +75,37 @@ pub fn old_copies(root: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
     }
     copies.sort_unstable_by(|a, b| b.cmp(a));
     Ok(copies)
+}
+
+fn unsalvaged_mark(copy: &Path) -> PathBuf {
+    copy.with_extension(UNSALVAGED_EXTENSION)
+}
+
+/// Whether a directory `old-copy-N` waits for a salvage (rule U3).
+pub fn is_unsalvaged(copy: &Path) -> io::Result<bool> {
+    unsalvaged_mark(copy).try_exists()
+}
+
+/// Durably records whether a directory `old-copy-N` waits for a salvage. The mark is an empty file beside it, so the
+/// directory itself never changes.
+pub fn set_unsalvaged(copy: &Path, waits: bool) -> io::Result<()> {
+    let (disk, mark) = (Options::default().disk(), unsalvaged_mark(copy));
+    if !waits {
+        disk.remove_if_present(&mark)?;
+    } else if !mark.try_exists()? {
+        disk.create_new(&mark)?;
+    }
+    disk.sync_dir(WhichSync::Root, copy.parent().unwrap_or(copy))
+}
+
+/// Whether a path has the name of a directory with rows that were set aside.
+#[must_use]
+pub fn is_old_copy_name(path: &Path) -> bool {
+    old_copy_number(path).is_some()
+}
+
+fn old_copy_number(path: &Path) -> Option<u32> {
+    path.file_name()?.to_str()?.strip_prefix(OLD_COPY_PREFIX)?.parse().ok()
 }
 
 /// Sets the rows aside, or finishes doing so after a crash, if [`condemn_rows`] has marked them.
@@ -132,6 +163,8 @@ pub(crate) fn move_rows(disk: &Disk, home: &Path, format: StoreFormat) -> io::Re
     for directory in [&home.join("rows"), &aside, &aside.join("segments")] {
         ensure_dir(disk, directory)?;
     }
+    // An operator may have removed an earlier directory of this name, and left its mark.
+    disk.remove_if_present(&unsalvaged_mark(&aside))?;
     write_format(disk, &aside, format, false)?;
     let sync = || ([&aside, home].into_iter()).try_for_each(|directory| disk.sync_dir(WhichSync::Root, directory));
     sync()?;

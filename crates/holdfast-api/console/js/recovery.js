@@ -22,7 +22,7 @@ export function open() {
     put(body, skeleton(3));
     try {
       const { diagnosis, proposal } = await get(ROUTE);
-      if (proposal) put(body, diagnosis && h("p", { class: "dim" }, withCode(diagnosis.problem)), question(proposal, accept, () => dialog.close()));
+      if (proposal && !proposal.empties_registry) put(body, diagnosis && h("p", { class: "dim" }, withCode(diagnosis.problem)), question(proposal, accept, () => dialog.close()));
       else if (diagnosis) put(body, threeLines(diagnosis));
       else put(body, h("p", {}, "Nothing needs recovery."));
     } catch (problem) {

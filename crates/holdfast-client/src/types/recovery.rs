@@ -75,6 +75,12 @@ pub struct RecoveryProposal {
     pub risks: Vec<String>,
     /// Whether acknowledged writes may be lost for good
     pub gives_up: bool,
+    /// Whether no bucket and no access key would be left, so that the step is refused without `accept_empty_registry`
+    #[serde(default)]
+    pub empties_registry: bool,
+    /// The salvage that follows a step which gives up. Empty for any other step
+    #[serde(default)]
+    pub afterwards: Advice,
 }
 
 /// Accepts a recovery proposal that admits no node. [`RecoveryConsent`] has all fields
@@ -103,4 +109,7 @@ pub struct RecoveryConsent {
     /// Must be true if the step is `admit`, which gives a node all keys of the cluster
     #[serde(default)]
     pub admit: bool,
+    /// Must be true if the proposal leaves no bucket and no access key
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_empty_registry: bool,
 }

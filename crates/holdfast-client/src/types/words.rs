@@ -59,6 +59,7 @@ pub fn finding_kinds() -> Object {
         "event_queue_full",
         "maintenance",
         "changing",
+        "unsalvaged",
         "witness_low",
         "copies_missing",
         "fragments_missing",

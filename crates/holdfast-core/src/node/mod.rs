@@ -91,6 +91,10 @@ pub enum Input {
     Duty(DiskDuty),
     /// An operator gives up the data that this node's refill cannot get from the members that are up (rule T7).
     GiveUpRefill,
+    /// An operator accepts that giving up this node's refill leaves no bucket and no access key (rule U4).
+    AcceptEmptyRegistry,
+    /// Whether rows that this node has set aside wait for a salvage, from now on (rule U3).
+    UnsalvagedRows(bool),
     /// The result of an [`Effect::ReadOldRecords`]. `None`: the disk has failed.
     OldRecords(Option<Box<OldRecords>>),
     /// An operator offers a record or a chunk from an old disk (rule R6). [`Effect::Salvaged`] follows.
@@ -225,6 +229,8 @@ impl NodeDispatch<'_> {
             Input::ChangeLayout(token, change) => ChooseOp::request(&mut self.step, token, change),
             Input::Duty(duty) => self.step.assign_duty(duty),
             Input::GiveUpRefill => self.step.disk_mut().give_up_refill(),
+            Input::AcceptEmptyRegistry => self.step.disk_mut().accept_empty_registry(),
+            Input::UnsalvagedRows(exist) => self.step.disk_mut().note_unsalvaged_rows(exist),
             Input::OldRecords(Some(page)) => OldRecordsOp::spawn(self.step.replica_mut(), *page),
             Input::OldRecords(None) => self.step.disk_mut().old_records_failed(),
             Input::Salvage(token, offer) => crate::salvage::spawn(self.step.replica_mut(), token, *offer),

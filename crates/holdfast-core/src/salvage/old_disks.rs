@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::bodies::placement::chunk_partition;
 use crate::layout::Layout;
-use crate::registry::{RegistryEntry, bucket_row_key, system_settings};
+use crate::registry::{RegistryEntry, access_key_row_key, bucket_row_key, system_settings};
 use crate::replica::disk::clock::Clock;
 use crate::replica::disk::identity::{TICK_BOUND_KEY, decode_tick_bound};
 use crate::replica::disk::peer_history::{HEARD_KEY, bounds_heard_in};
@@ -19,6 +19,7 @@ use crate::replica::layouts::LAYOUT_KEY;
 use crate::replica::old_records::{OldRows, may_return_to};
 use crate::replica::rows::held::Held;
 use crate::replica::rows::moved::PAGE_ROWS_MAX;
+use crate::types::bucket::KeyState;
 use crate::types::content::BodyForm;
 use crate::types::ids::{BucketId, ChunkId, NodeId, SYSTEM_BUCKET, Tick};
 use crate::types::place::{Place, after_key};
@@ -67,30 +68,54 @@ impl<'a> OldSource<'a> {
         }
     }
 
+    /// Opens rows that a member has set aside (rule U3). They may have been in use in another history than the
+    /// cluster's (rule U5), so their contacts prove nothing, and each record is judged by the time of its own write.
+    #[must_use]
+    pub fn set_aside(rows: &'a dyn OldRows, layout: Arc<Layout>) -> Self {
+        let mut source = Self::new(rows, layout);
+        Arc::make_mut(&mut source.disk).contacts.clear();
+        source
+    }
+
     #[must_use]
     pub fn disk(&self) -> Arc<OldDisk> {
         self.disk.clone()
     }
 
-    /// The names of the buckets whose records may be salvaged, as far as the old disk's registry can be read.
-    #[must_use]
-    pub fn bucket_names(&self) -> BTreeMap<BucketId, String> {
+    /// The readable entries of the old disk's registry whose row keys begin with `prefix`.
+    fn entries(&self, prefix: &str) -> impl Iterator<Item = RegistryEntry> {
         let partition_bits = self.disk.layout.partition_count().ilog2() as u8;
-        let first = Place::of(&system_settings(1), &bucket_row_key(""), partition_bits);
+        let first = Place::of(&system_settings(1), prefix, partition_bits);
         let mut cursor = Cursor::new(self, Space::Rows, &first.row_key());
-        let rows = core::iter::from_fn(|| cursor.take());
-        let rows = rows.filter_map(|(key, row)| Some((Place::parse(&key)?.0, row)));
-        let entries = rows
-            .take_while(|(place, _)| place.bucket == SYSTEM_BUCKET && place.key.starts_with(&first.key))
+        let rows = core::iter::from_fn(move || cursor.take());
+        rows.filter_map(|(key, row)| Some((Place::parse(&key)?.0, row)))
+            .take_while(move |(place, _)| place.bucket == SYSTEM_BUCKET && place.key.starts_with(&first.key))
             .filter_map(|(place, row)| {
                 let dot = Held::AsHome.decode(&row).ok()?.visible()?.dot;
                 decode_entry(self.rows.row(Space::Bodies, &place.body_key(dot)).ok()??).ok()
-            });
-        let names = entries.filter_map(|entry| match entry {
+            })
+    }
+
+    /// The names of the buckets whose records may be salvaged, as far as the old disk's registry can be read.
+    #[must_use]
+    pub fn bucket_names(&self) -> BTreeMap<BucketId, String> {
+        let prefix = bucket_row_key("");
+        let names = self.entries(&prefix).filter_map(|entry| match entry {
             RegistryEntry::Bucket(bucket) if may_return_to(&bucket) => Some((bucket.settings.id, bucket.name)),
             _ => None,
         });
         names.collect()
+    }
+
+    /// The id and the state of each access key, as far as the old disk's registry can be read.
+    #[must_use]
+    pub fn access_keys(&self) -> Vec<(String, KeyState)> {
+        let prefix = access_key_row_key("");
+        let keys = self.entries(&prefix).filter_map(|entry| match entry {
+            RegistryEntry::Key(key) => Some((key.id, key.state)),
+            _ => None,
+        });
+        keys.collect()
     }
 
     /// Adds a record's bodies from whichever old disks have them intact. Returns false if some body is on no disk.

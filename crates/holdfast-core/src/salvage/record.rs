@@ -235,6 +235,18 @@ impl RecordTask {
         is_lacking && record.shown().is_some()
     }
 
+    /// The outcome for a record whose bucket accepts none. An object of a deleted bucket is reported, because members
+    /// that were restored from snapshots may have acknowledged it after that deletion (rule U5).
+    fn outcome_in_closed_bucket(&self, step: &ReplicaStep<'_>) -> SalvageOutcome {
+        let (registry, id) = (step.buckets().registry(), self.offer.place.bucket);
+        let bucket = (registry.bucket_by_id(id).cloned()).or_else(|| registry.past_buckets().remove(&id));
+        bucket
+            .filter(|bucket| !bucket.name.starts_with('_') && self.offer.copy.record.shown().is_some())
+            .map_or(SalvageOutcome::Unneeded, |bucket| {
+                SalvageOutcome::Withheld(bucket.name.clone())
+            })
+    }
+
     /// Gathers the facts for the verdict on an old record. `None` if the record's bucket accepts no salvaged records.
     fn evidence<'a, 's: 'a>(&'a self, step: &ReplicaStep<'s>) -> Option<Evidence<'a>> {
         let bucket = step.buckets().registry().bucket_by_id(self.offer.place.bucket);
@@ -297,7 +309,7 @@ impl Task for RecordTask {
             return Next::Answer(SalvageOutcome::LacksBucket);
         }
         let Some(evidence) = self.evidence(step) else {
-            return Next::Answer(SalvageOutcome::Unneeded);
+            return Next::Answer(self.outcome_in_closed_bucket(step));
         };
         let (place, version) = (&self.offer.place, self.offer.copy.record.version());
         if step

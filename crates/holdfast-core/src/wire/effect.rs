@@ -83,6 +83,11 @@ pub enum Notice {
     DutyDone(DiskDuty),
     /// A rolled-back disk cannot store its old records, and keeps trying (rule T7).
     OldRecordsDelayed(Refusal),
+    /// The node was started with the order to give up, and keeps waiting because no registry would remain (rule U4).
+    GivingUpRefused,
+    /// A rolled-back disk has been refilled from members that gave up. The runtime must mark its old rows as unsalvaged,
+    /// as it does when the core reads them (rule U3).
+    OldRowsNeedSalvage,
     /// A deletion failed its last safety check, so the data stay. `key` is that of the row or chunk on disk.
     DeletionRefused {
         check: DeletionCheck,

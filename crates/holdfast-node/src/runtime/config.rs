@@ -44,7 +44,8 @@ pub struct RuntimeConfig {
 pub enum LostDiskPolicy {
     /// Refill the store from the other nodes. This node answers no reads until it holds everything again.
     Fill,
-    /// Skip the refill, and give up the data that existed only on the lost disk. This node answers reads at once.
+    /// Skip the refill, and give up the data that existed only on the lost disk. This node answers reads at once,
+    /// unless no registry would remain (rule U4).
     GiveUp,
 }
 

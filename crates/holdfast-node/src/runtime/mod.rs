@@ -47,6 +47,7 @@ pub use keys::RotationError;
 pub use members::list::{stored_eras, stored_host};
 pub use members::returning::ReturningNode;
 pub use members::search::NoMajority;
+pub use refill::SetAsideRows;
 pub use salvage::FormerMember;
 pub use shutdown::StopError;
 pub use start_error::StartError;
@@ -106,6 +107,7 @@ struct Inner {
     /// The engine beneath the core's store, for all that needs no lock.
     engine: Engine,
     old_copy: Mutex<refill::OpenOldCopy>,
+    set_aside: Mutex<Option<SetAsideRows>>,
     read_only: read_only_disks::ReadOnlyDisks,
     /// A weak reference to this struct, for loads of rows that end on another thread.
     itself: Weak<Self>,
@@ -234,6 +236,7 @@ impl RunningNode {
             }),
             engine,
             old_copy: Mutex::default(),
+            set_aside: Mutex::default(),
             read_only: read_only_disks::ReadOnlyDisks::default(),
             peers: OnceLock::new(),
             client: OnceLock::new(),
@@ -281,6 +284,7 @@ impl RunningNode {
         ));
         tokio::spawn(members::changes::follow(Arc::downgrade(&inner), layouts));
         inner.connect(actor, boot, listener, config.join_secret_file, is_worker);
+        inner.check_set_aside_rows();
         let node = Self { inner, client };
         tokio::spawn(keys::resume(Arc::downgrade(&node.inner), node.keyring()));
         Ok(node)

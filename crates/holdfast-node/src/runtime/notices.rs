@@ -27,6 +27,12 @@ impl Inner {
                 ?cause,
                 "the old records cannot be stored, so this disk keeps trying. Free space on it, or check it"
             ),
+            Notice::GivingUpRefused => error!(
+                "this node does not give up, because no running member has the buckets and access keys. Start the \
+                 members that are down. Otherwise stop every server, and run `holdfast salvage DIR --as-last-copy` as \
+                 `holdfast cluster status` says"
+            ),
+            Notice::OldRowsNeedSalvage => self.mark_latest_old_copy(),
             Notice::DutyDelayed(DiskDuty::DeclareDisks, obstacle) => {
                 info!(
                     "further disks cannot join yet: {}",

@@ -1,15 +1,31 @@
 //! Lets an operator give up a stuck refill of a store from its peers, and reads the records that the core then wants
 //! from the rows that were set aside (rule T7).
+//!
+//! Those rows are marked as unsalvaged before they are read, and so before the refill ends. The core hears of the mark
+//! until `holdfast salvage` removes it, or an operator removes the rows (rule U3).
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Weak;
+use std::time::Duration;
 
 use holdfast_core::node::{Input, OldRecords, RefillStatus, RefillWaits};
 use holdfast_core::types::old_copy::OldRecordsCursor;
-use holdfast_store::old_copies;
 use holdfast_store::salvage::OldStore;
+use holdfast_store::{is_unsalvaged, old_copies, set_unsalvaged};
 use tracing::{error, warn};
 
 use super::{Inner, RunningNode};
+
+/// How often a member with unsalvaged rows checks their mark, because nobody notifies it of the salvage.
+const MARK_POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The directory `old-copy-N` that matters most: the latest unsalvaged one, or else the latest.
+#[derive(Clone, Debug)]
+pub struct SetAsideRows {
+    pub path: PathBuf,
+    pub is_unsalvaged: bool,
+}
 
 /// The set-aside rows that stay open between two pages of their records, and their index among such copies.
 pub(super) type OpenOldCopy = Option<(usize, OldStore)>;
@@ -26,12 +42,65 @@ impl RunningNode {
     }
 
     /// Ends this member's refill as soon as it is stuck. A member that is not refilling ignores that.
-    pub fn give_up_refill(&self) {
+    pub fn give_up_refill(&self, accepts_empty_registry: bool) {
+        if accepts_empty_registry {
+            self.inner.feed(Input::AcceptEmptyRegistry);
+        }
         self.inner.feed(Input::GiveUpRefill);
+    }
+
+    /// The rows that this member has set aside, as of the last check.
+    #[must_use]
+    pub fn set_aside_rows(&self) -> Option<SetAsideRows> {
+        self.inner.set_aside.lock().clone()
+    }
+
+    /// Reads from the disk whether set-aside rows still wait for a salvage. It blocks.
+    pub fn check_set_aside_rows(&self) {
+        self.inner.check_set_aside_rows();
     }
 }
 
 impl Inner {
+    fn has_unsalvaged_rows(&self) -> bool {
+        self.set_aside.lock().as_ref().is_some_and(|rows| rows.is_unsalvaged)
+    }
+
+    /// Reads the marks of the old copies, and reports a change to the core. If they cannot be read, nothing changes.
+    pub(super) fn check_set_aside_rows(&self) {
+        // The lock keeps two checks from reporting in the wrong order.
+        let _turn = self.old_copy.lock();
+        let Ok(found) = find_set_aside_rows(&self.data.join("store")) else {
+            return;
+        };
+        let had_unsalvaged = self.has_unsalvaged_rows();
+        *self.set_aside.lock() = found;
+        if self.has_unsalvaged_rows() != had_unsalvaged {
+            self.feed(Input::UnsalvagedRows(!had_unsalvaged));
+            if !had_unsalvaged {
+                self.runtime.spawn(await_salvage(self.itself.clone()));
+            }
+        }
+    }
+
+    /// Marks the latest old copy as unsalvaged, for a refill that has ended without reading it.
+    pub(super) fn mark_latest_old_copy(&self) {
+        let inner = self.itself.clone();
+        self.runtime.spawn_blocking(move || {
+            let Some(inner) = inner.upgrade() else { return };
+            let copies = old_copies(&inner.data.join("store"));
+            let marked = copies.and_then(|all| all.first().map_or(Ok(()), |(_, path)| set_unsalvaged(path, true)));
+            if let Err(cause) = marked {
+                error!(
+                    %cause,
+                    "the old records may hold the last copies of some writes, and cannot be marked. Run `holdfast \
+                     salvage` on `store/old-copy-N` now"
+                );
+            }
+            inner.check_set_aside_rows();
+        });
+    }
+
     pub(super) fn read_old_records(&self, cursor: OldRecordsCursor) {
         let inner = self.itself.clone();
         self.runtime.spawn_blocking(move || {
@@ -44,9 +113,36 @@ impl Inner {
                      to do without them, first move `store/old-copy-*` away"
                 );
             });
+            if cursor.from.is_empty() {
+                inner.check_set_aside_rows();
+            }
             inner.feed(Input::OldRecords(page.ok().map(Box::new)));
         });
     }
+}
+
+async fn await_salvage(inner: Weak<Inner>) {
+    loop {
+        tokio::time::sleep(MARK_POLL_INTERVAL).await;
+        let Some(inner) = inner.upgrade().filter(|inner| inner.has_unsalvaged_rows()) else {
+            return;
+        };
+        let _ = tokio::task::spawn_blocking(move || inner.check_set_aside_rows()).await;
+    }
+}
+
+fn find_set_aside_rows(store: &Path) -> io::Result<Option<SetAsideRows>> {
+    let mut latest = None;
+    // The status shows the path to operators, whose commands run in other directories.
+    for (_, path) in old_copies(&std::path::absolute(store)?)? {
+        let is_unsalvaged = is_unsalvaged(&path)?;
+        let rows = SetAsideRows { path, is_unsalvaged };
+        if is_unsalvaged {
+            return Ok(Some(rows));
+        }
+        latest.get_or_insert(rows);
+    }
+    Ok(latest)
 }
 
 fn read_page(store: &Path, cursor: &OldRecordsCursor, open: &mut OpenOldCopy) -> Result<OldRecords, String> {
@@ -58,6 +154,7 @@ fn read_page(store: &Path, cursor: &OldRecordsCursor, open: &mut OpenOldCopy) ->
             return Ok(OldRecords::default());
         };
         warn!(old_copy = %path.display(), "an operator has given up, so this disk takes its old records where no sound home is left");
+        set_unsalvaged(path, true).map_err(|error| error.to_string())?;
         OldStore::open(path).map_err(|error| error.to_string())?
     };
     let page = OldRecords::read(&rows, cursor).map_err(|_| "the disk has failed a read")?;

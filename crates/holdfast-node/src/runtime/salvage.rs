@@ -44,6 +44,12 @@ impl FormerMember {
         })
     }
 
+    /// The layout in which the member began.
+    #[must_use]
+    pub fn first_layout(&self) -> Option<Arc<Layout>> {
+        self.layouts.last().cloned()
+    }
+
     /// The last known layout that includes the old disk's member, preferably the one in its rows. A removed member that
     /// was started again has heard of later layouts without it.
     #[must_use]

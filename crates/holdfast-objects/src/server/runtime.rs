@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_core::layout::CodeFacts;
 use holdfast_core::node::{NodeLoad, RefillStatus, RefillWaits, SizeSample};
 use holdfast_core::types::ids::NodeId;
-use holdfast_node::runtime::{ReturningNode, RunningNode};
+use holdfast_node::runtime::{ReturningNode, RunningNode, SetAsideRows};
 use holdfast_store::{Statistics, StoreFailure};
 
 use super::Operator;
@@ -70,8 +70,18 @@ impl<'a> NodeRuntime<'a> {
     }
 
     /// Ends this node's stuck refill without the unreachable data. Another member may have authorised that.
-    pub fn give_up_refill(self) {
-        self.0.give_up_refill();
+    pub fn give_up_refill(self, accepts_empty_registry: bool) {
+        self.0.give_up_refill(accepts_empty_registry);
+    }
+
+    pub fn set_aside_rows(self) -> Option<SetAsideRows> {
+        self.0.set_aside_rows()
+    }
+
+    /// Returns the check as a function for a thread that may block.
+    pub fn check_set_aside_rows(self) -> impl FnOnce() + Send + use<> {
+        let node = self.0.clone();
+        move || node.check_set_aside_rows()
     }
 
     pub fn returning_nodes(self) -> Vec<ReturningNode> {

@@ -163,7 +163,11 @@ impl World {
         monitor.trace.line(self.now_us, || format!("n{member} says {notice:?}"));
         match notice {
             Notice::DutyDone(_) => monitor.coverage.note(Situation::DisksSwapped),
-            Notice::DutyDelayed(..) | Notice::TakeOverRefused(_) | Notice::OldRecordsDelayed(_) => {}
+            Notice::DutyDelayed(..)
+            | Notice::TakeOverRefused(_)
+            | Notice::OldRecordsDelayed(_)
+            | Notice::GivingUpRefused
+            | Notice::OldRowsNeedSalvage => {}
             Notice::DeletionRefused { check, key } => {
                 let what = format!("n{member} keeps {} by {}", key.escape_ascii(), check.rule());
                 monitor.violated(self.now_us, Promise::NoDeletionRefused, what);

@@ -249,6 +249,7 @@ const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
         Kind::CatchingUp => {
             "Recent writes have fewer copies than usual, and another stop would leave them fewer still."
         }
+        Kind::Unsalvaged => "They may hold the last copies of acknowledged writes, which reads miss until then.",
         Kind::NodeUnreachable => "Requests through that node get no answer from those members.",
         Kind::DiskStalled => "Requests may be slow, and the disk may be about to fail.",
         Kind::ClockOff => "Signed requests may be refused there, and deletions free no space.",

@@ -74,6 +74,7 @@ pub enum FindingKind {
     EventQueueFull,
     Maintenance,
     Changing,
+    Unsalvaged,
     WitnessLow,
     CopiesMissing,
     FragmentsMissing,
@@ -139,6 +140,7 @@ impl FindingKind {
         Self::EventQueueFull,
         Self::Maintenance,
         Self::Changing,
+        Self::Unsalvaged,
         Self::WitnessLow,
         Self::CopiesMissing,
         Self::FragmentsMissing,
@@ -204,6 +206,7 @@ impl FindingKind {
             Self::ChangeStuck => "change_stuck",
             Self::Changing => "changing",
             Self::Refilling => "refilling",
+            Self::Unsalvaged => "unsalvaged",
             Self::ClockOff => "clock_off",
             Self::ClockJumped => CLOCK_JUMPED,
             Self::Maintenance => "maintenance",
@@ -275,6 +278,7 @@ impl FindingKind {
             Self::DiskFull => "A disk is full.",
             Self::ChangeStuck => "A change is stuck.",
             Self::Refilling => "A disk is being refilled.",
+            Self::Unsalvaged => "Old records wait for a salvage.",
             Self::ClockOff => "A clock is wrong.",
             Self::ClockJumped => "Expiry is paused.",
             Self::EventQueueFull => "An event queue is full.",
@@ -378,6 +382,7 @@ impl FindingKind {
             | Self::DiskFull
             | Self::ChangeStuck
             | Self::Refilling
+            | Self::Unsalvaged
             | Self::EmptySlots
             | Self::ChecksumsDiffer
             | Self::DeletionRefused
@@ -416,6 +421,9 @@ impl FindingKind {
             Self::DiskFull => "a disk refuses new data",
             Self::ChangeStuck => "a change waits for a member, or has stood still for 30 minutes",
             Self::Refilling => "a wiped or outdated disk copies its data back, which takes at least three minutes",
+            Self::Unsalvaged => {
+                "after giving up, [old records](snapshots.md#too-many-members-went-back) may hold the last copies of writes"
+            }
             Self::EmptySlots => "a code has more fragments than there are disks",
             Self::ClockOff => "a clock is 10 s from the others",
             Self::ClockJumped => "a clock is three days from the last stored time",

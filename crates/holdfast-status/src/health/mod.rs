@@ -43,6 +43,7 @@ mod returning;
 #[cfg(test)]
 mod runbook_table;
 mod single_copies;
+mod sources;
 mod spares;
 mod stalled_disk;
 mod standard_advice;
@@ -250,6 +251,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.piece_findings());
         findings.extend(self.witness_findings());
         findings.extend(self.condition_findings());
+        findings.extend(self.unsalvaged_finding());
         findings.extend(self.backup_findings());
         let (change, of_change) = self.change_progress();
         findings.extend(of_change);

@@ -1,5 +1,6 @@
 //! Describes the step that `holdfast recover` proposes: its id, its summary and its risks. `recovery.rs` chooses the step.
 
+use holdfast_client::types::advice::Advice;
 use holdfast_client::types::layout::ChangeRequest;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
@@ -61,6 +62,10 @@ pub struct RecoveryPlan {
     pub admitted: Vec<NodeId>,
     /// The names of the members for which `change` accepts single copies.
     pub uncovered: Vec<String>,
+    /// Whether the step would leave no bucket and no access key, so that it needs a consent of its own (rule U4).
+    pub empties_registry: bool,
+    /// The salvage that follows a step which gives up. Empty for any other step.
+    pub afterwards: Advice,
 }
 
 /// What a proposal does to the members that it involves.
@@ -92,14 +97,18 @@ impl ClusterHealth<'_> {
         if let Some(change) = &mut change {
             change.based_on = Some(stamp);
         }
+        let empties_registry = step == RecoveryStep::EndRefill && self.lacks_registry();
+        let (sources, afterwards) = step.gives_up().then(|| self.sources(involved)).unzip();
         RecoveryPlan {
             id: blake3::hash(content.to_string().as_bytes()).to_hex().to_string(),
             step,
             summary: self.summary_of(effect, involved),
-            risks: self.risks_of(step),
+            risks: self.risks_of(step, empties_registry, sources),
             change,
             admitted: Vec::new(),
             uncovered: Vec::new(),
+            empties_registry,
+            afterwards: afterwards.unwrap_or_default(),
         }
     }
 
@@ -130,7 +139,7 @@ impl ClusterHealth<'_> {
     }
 
     /// The standard warnings for a recovery action. The REST route appends those of the layout change's preview.
-    fn risks_of(&self, step: RecoveryStep) -> Vec<String> {
+    fn risks_of(&self, step: RecoveryStep, empties_registry: bool, sources: Option<String>) -> Vec<String> {
         use RecoveryStep::{GiveUp, Remove, Replace, TakeOver};
         let is_removal = matches!(step, Replace | Remove | TakeOver | GiveUp);
         let damaged = self.damage_beyond_budget().filter(|_| is_removal).map(|names| {
@@ -162,17 +171,21 @@ impl ClusterHealth<'_> {
                 "Writes that only the missing disks hold are lost, and nobody can list them all.",
                 "Keep the old disks, which may hold the last copies: `holdfast salvage OLD_DISK` can still save those.",
             ],
+            RecoveryStep::EndRefill if empties_registry => {
+                &["All buckets, access keys, encryption keys and settings vanish, and no object can be read any more."]
+            }
             RecoveryStep::EndRefill => &[
-                "Writes that no running disk has are lost for good, even locked versions.",
+                "Writes that no running disk has are lost, even locked versions, unless a salvage finds them.",
                 "Where only old records are left, deleted objects may return.",
             ],
         };
-        let backup = step.gives_up().then(|| {
+        // Without a registry there is nothing to back up, and an empty backup would pass for the latest one.
+        let backup = (step.gives_up() && !empties_registry).then(|| {
             let last = self.backup_text();
             format!("{last} First save what is left: `holdfast backup create ARCHIVE --key-file FILE`.")
         });
         let fixed = risks.iter().map(|risk| (*risk).to_owned());
-        damaged.into_iter().chain(fixed).chain(backup).collect()
+        damaged.into_iter().chain(fixed).chain(sources).chain(backup).collect()
     }
 }
 

@@ -55,8 +55,8 @@ impl NextStep {
         Self {
             advice,
             advice_in_recovery: None,
+            is_ready: !plan.empties_registry,
             plan: Some(plan),
-            is_ready: true,
         }
     }
 }
@@ -111,8 +111,8 @@ impl Outage<'_> {
             return NextStep::manual(Advice::first([step]));
         }
         if let Some(plan) = health.end_of_refills() {
-            let advice = if health.has_no_sound_member() {
-                as_last_copies(self.revival())
+            let advice = if plan.empties_registry {
+                health.without_registry(self.revival())
             } else {
                 self.last_resort(&[])
             };
@@ -366,11 +366,6 @@ impl Outage<'_> {
     }
 }
 
-/// Adds the way out for a cluster in which no member has sound records (rule R4).
-fn as_last_copies(earlier: Advice) -> Advice {
-    (earlier.otherwise([Step::StopAll, Step::SalvageAsLastCopy, Step::StartAll])).caution("Do not give up before that.")
-}
-
 impl ClusterHealth<'_> {
     /// The next recovery step while no member is dead.
     pub(super) fn step_without_outage(&self) -> Option<NextStep> {
@@ -378,8 +373,8 @@ impl ClusterHealth<'_> {
             return None;
         }
         if let Some(plan) = self.end_of_refills() {
-            let advice = if self.has_no_sound_member() {
-                as_last_copies(Advice::default())
+            let advice = if plan.empties_registry {
+                self.without_registry(Advice::default())
             } else {
                 let stuck = names(&self.stuck_refills().unwrap_or_default());
                 Advice::first([Step::PutNewerDataBack(stuck)]).otherwise([Step::BackUp, Step::GiveUp])

@@ -83,7 +83,7 @@ impl ClusterHealth<'_> {
         })
     }
 
-    fn is_rolled_back(&self, member: &MemberStatus) -> bool {
+    pub(super) fn is_rolled_back(&self, member: &MemberStatus) -> bool {
         self.reports.get(&member.id).is_some_and(|report| report.is_rolled_back)
     }
 
@@ -94,12 +94,6 @@ impl ClusterHealth<'_> {
         (!refilling.is_empty() && refilling.iter().all(is_stuck)).then_some(refilling)
     }
 
-    /// Whether the disks of all running members were rolled back to an older state. Giving up would then restore no
-    /// bucket, because old rows of the registry never return (rule T7).
-    pub(super) fn has_no_sound_member(&self) -> bool {
-        self.members_up().all(|member| self.is_rolled_back(member))
-    }
-
     pub(super) fn stuck_refill_text(&self, stuck: &[&MemberStatus]) -> String {
         let cause = if stuck.iter().all(|member| self.is_rolled_back(member)) {
             "went back to an earlier state or had damaged records"
@@ -107,7 +101,12 @@ impl ClusterHealth<'_> {
             "lost data"
         };
         let (places, noun) = (self.places(stuck.iter().copied()), self.members_noun());
-        format!("{places} {cause}, and too few other {noun} are intact to refill from.")
+        let registry = if self.lacks_registry() {
+            " No running member has the buckets and access keys."
+        } else {
+            ""
+        };
+        format!("{places} {cause}, and too few other {noun} are intact to refill from.{registry}")
     }
 
     pub(super) fn refill_progress(&self, member: &MemberStatus) -> Option<RefillProgress> {

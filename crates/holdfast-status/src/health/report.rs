@@ -50,6 +50,15 @@ pub(crate) struct MemberReport {
     /// Whether the member's refill waits for members that are down or refilling too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_refill_stuck: bool,
+    /// Whether a member whose refill is stuck has no registry to go on with (rule U4). Release 0.5.0 does not send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lacks_registry: Option<bool>,
+    /// The directory of the member's set-aside rows, while it is rolled back or they are unsalvaged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) old_copy: Option<String>,
+    /// Whether the member's refill was given up, and its set-aside rows wait for a salvage (rule U3).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unsalvaged: bool,
     /// The id of a peer that must still compare its chunks with this member to end the refill (rule E8).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) refill_awaits: Option<u64>,
@@ -131,7 +140,7 @@ impl MemberReport {
             Some(one) => one.cut_detail(one.detail.len() / 2),
             None if self.not_caught_up.len() > 1 => self.not_caught_up.truncate(1),
             None if self.returning.len() > 1 => self.returning.truncate(1),
-            None => return self.hints.pop().is_some() || self.path.take().is_some(),
+            None => return self.hints.pop().is_some() || self.path.take().is_some() || self.old_copy.take().is_some(),
         }
         true
     }

@@ -6,7 +6,7 @@ use holdfast_client::types::advice::{Advice, AdviceStep};
 use holdfast_objects::encryption::vault::VaultFault;
 
 use super::FindingKind;
-use super::steps::{Purpose, Step};
+use super::steps::{KEEP_OLD_COPIES, Purpose, Step};
 
 /// The clause on dead members in the details of a finding. Only `recovery.rs` chooses among the commands that remove them.
 pub(super) const RUN_RECOVER: &str = "run `holdfast recover`, which proposes the safest step";
@@ -69,6 +69,10 @@ impl FindingKind {
                 return waiting("keep everything running; `holdfast cluster layout --wait` shows the progress");
             }
             Self::Refilling => return waiting("keep everything running until the data is copied back"),
+            Self::Unsalvaged => {
+                let salvage = AdviceStep::run("salvage", ["salvage", "OLD_COPY"]);
+                return Advice::first([salvage.followed_by(" as the status says")]).caution(KEEP_OLD_COPIES);
+            }
             Self::CopiesMissing => return waiting("stop nothing else until everything is up and has disk space"),
             Self::CatchingUp => return waiting_or_repair("stop nothing until that is done"),
             Self::FragmentsMissing => {

@@ -15,6 +15,27 @@ pub(super) const WITNESS_ALONE: &str = "The witness is no home of large objects,
 pub(super) const SPACE_IS_LOW: &str =
     "Space is low, and deletions free none until then: the command also works without new hardware.";
 
+/// The caution of advice to salvage the rows that members have set aside (rule U3).
+pub(super) const KEEP_OLD_COPIES: &str = "Remove no `old-copy-N` before that, unless you can do without its records.";
+
+/// One directory of each of some members, which all lie on one machine.
+#[derive(Clone, Default, Debug)]
+pub(super) struct Directories {
+    pub(super) machine: String,
+    pub(super) members: Names,
+    pub(super) paths: Vec<String>,
+}
+
+impl Directories {
+    fn salvage(self, kind: &'static str, flag: Option<&str>) -> AdviceStep {
+        let paths = self.paths.iter().map(String::as_str);
+        let step = AdviceStep::run(kind, ["salvage"].into_iter().chain(paths).chain(flag));
+        (step.followed_by(&format!(" on {}", self.machine)))
+            .of_members(self.members)
+            .of_paths(self.paths)
+    }
+}
+
 /// Names of members.
 pub(super) type Names = Vec<String>;
 
@@ -41,6 +62,8 @@ pub(super) enum Step {
     Recover(Purpose),
     Admit,
     GiveUp,
+    /// Give up although no member has a registry.
+    GiveUpRegistry,
     /// Add spares, given as the arguments that name them.
     AddSpares(Vec<String>),
     BackUp,
@@ -48,7 +71,10 @@ pub(super) enum Step {
     SalvageOldDisk,
     /// Mend the store of a single node at this path.
     Mend(String),
-    SalvageAsLastCopy,
+    SalvageAsLastCopy(Directories),
+    SalvageOldCopies(Directories),
+    /// Salvage the disks that these members have or had, wherever those are now.
+    SalvageDisksOf(Names),
     StopServer,
     StartServer,
     StopAll,
@@ -143,6 +169,8 @@ impl From<Step> for AdviceStep {
             Step::Recover(purpose) => Self::run("recover", ["recover"]).followed_by(purpose.text()),
             Step::Admit => Self::run("admit", ["recover", "--admit"]),
             Step::GiveUp => Self::run("give_up", ["recover", "--give-up"]),
+            Step::GiveUpRegistry => Self::run("give_up", ["recover", "--give-up", "--accept-empty-registry"])
+                .followed_by(", which leaves no bucket and no access key"),
             Step::AddSpares(spares) => {
                 let arguments = ["cluster".to_owned(), "add".to_owned()].into_iter().chain(spares);
                 Self::run("add", arguments).followed_by(", which first shows what changes")
@@ -155,8 +183,11 @@ impl From<Step> for AdviceStep {
             Step::Repair => Self::run("repair", ["repair"]),
             Step::SalvageOldDisk => Self::run("salvage", ["salvage", "OLD_DISK"]),
             Step::Mend(path) => Self::run("salvage", ["salvage", &path]).of_paths([path]),
-            Step::SalvageAsLastCopy => Self::run("salvage_as_last_copy", ["salvage", "DIR", "--as-last-copy"])
-                .followed_by(" on each data directory"),
+            Step::SalvageAsLastCopy(data) => data.salvage("salvage_as_last_copy", Some("--as-last-copy")),
+            Step::SalvageOldCopies(copies) => copies.salvage("salvage", None),
+            Step::SalvageDisksOf(names) => Self::from(Step::SalvageOldDisk)
+                .followed_by(" on each old disk that can still be read")
+                .of_members(names),
             Step::StopServer => by_hand("stop", "stop the server"),
             Step::StartServer => by_hand("start", "start it again"),
             Step::StopAll => by_hand("stop", "stop every server"),

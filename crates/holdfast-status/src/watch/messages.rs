@@ -61,7 +61,10 @@ pub(super) enum WatchMessage {
     /// The answer to `SaveWanted`, also if there was nothing to save or the write has failed.
     LoadSaved,
     /// Tells the receiver to end its refill without the data that it cannot fetch. Only an operator causes this.
-    GiveUpRefill,
+    /// Release 0.5.0 ignores the field, and always accepts.
+    GiveUpRefill {
+        accepts_empty_registry: bool,
+    },
     /// Tells the receiver to admit this returning node. Only an operator causes this.
     ApproveReturn(NodeId),
     /// The load that the sender could not save. It precedes `LoadSaved`.
@@ -114,7 +117,9 @@ impl WatchMessage {
             Self::LoadWanted => json!({ "load_wanted": true }),
             Self::Load(part) => json!({ "load": part }),
             Self::SaveWanted => json!({ "save_wanted": true }),
-            Self::GiveUpRefill => json!({ "give_up_refill": true }),
+            Self::GiveUpRefill { accepts_empty_registry } => {
+                json!({ "give_up_refill": true, "accept_empty_registry": accepts_empty_registry })
+            }
             Self::ApproveReturn(node) => json!({ "approve_return": node.0 }),
             Self::LoadSaved => json!({ "load_saved": true }),
             Self::LoadUnsaved(load) => json!({ "load_unsaved": load }),
@@ -163,12 +168,13 @@ impl WatchMessage {
         if let Some(node) = take("approve_return") {
             return node.as_u64().map(NodeId).map(Self::ApproveReturn);
         }
+        let accepts_empty_registry = take("accept_empty_registry") == Some(Value::Bool(true));
         let flags = [
             ("idle_wanted", Self::IdleWanted),
             ("load_wanted", Self::LoadWanted),
             ("save_wanted", Self::SaveWanted),
             ("load_saved", Self::LoadSaved),
-            ("give_up_refill", Self::GiveUpRefill),
+            ("give_up_refill", Self::GiveUpRefill { accepts_empty_registry }),
         ];
         if let Some((_, message)) = flags.into_iter().find(|(name, _)| take(name).is_some()) {
             return Some(message);
@@ -294,7 +300,12 @@ mod tests {
             WatchMessage::LoadWanted,
             WatchMessage::SaveWanted,
             WatchMessage::LoadSaved,
-            WatchMessage::GiveUpRefill,
+            WatchMessage::GiveUpRefill {
+                accepts_empty_registry: false,
+            },
+            WatchMessage::GiveUpRefill {
+                accepts_empty_registry: true,
+            },
             WatchMessage::ApproveReturn(super::NodeId(u64::MAX)),
             WatchMessage::Report(Box::default()),
             WatchMessage::Stats(json!({"a": 1})),

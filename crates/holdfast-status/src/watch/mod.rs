@@ -106,6 +106,8 @@ pub struct WatchState {
     store_size: DiskReading<Option<u64>>,
     /// The reading of the master key file. It has no value, because the keyring keeps the result.
     master_key_file: DiskReading<()>,
+    /// The check of the marks of set-aside rows. The node's runtime keeps the result.
+    set_aside_rows: DiskReading<()>,
     certificate: CurrentCertificate,
     disks: HostDisks,
     wake: Notify,
@@ -132,6 +134,7 @@ impl ClusterWatch {
             report_arrived: watch::Sender::new(()),
             store_size: DiskReading::default(),
             master_key_file: DiskReading::default(),
+            set_aside_rows: DiskReading::default(),
             certificate,
             disks,
             wake: Notify::new(),

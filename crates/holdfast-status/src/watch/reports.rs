@@ -195,16 +195,16 @@ impl WatchState {
 
     /// Tells members that copy lost data back to finish without what they cannot reach (rule T7). If a datagram is
     /// lost, its member stays stuck, and the status proposes this again.
-    pub fn give_up_refills(&self, _: Operator) {
+    pub fn give_up_refills(&self, _: Operator, accepts_empty_registry: bool) {
         for _ in 0..2 {
-            self.send_datagram(None, &WatchMessage::GiveUpRefill.encode());
+            self.send_datagram(None, &WatchMessage::GiveUpRefill { accepts_empty_registry }.encode());
         }
-        self.give_up_own_refill();
+        self.give_up_own_refill(accepts_empty_registry);
     }
 
-    pub(super) fn give_up_own_refill(&self) {
+    pub(super) fn give_up_own_refill(&self, accepts_empty_registry: bool) {
         if let Some(running) = self.backend.server.node().and_then(NodeControl::running) {
-            running.give_up_refill();
+            running.give_up_refill(accepts_empty_registry);
         }
     }
 
@@ -247,7 +247,19 @@ impl WatchState {
         if self.is_size_wanted(view) || super::witness::is_witness(view) {
             self.measure_store().await;
         }
+        self.check_unsalvaged_rows().await;
         self.read_master_key_file().await;
+    }
+
+    /// Checks whether unsalvaged rows still are, or else the status would advise a salvage that has just ended.
+    async fn check_unsalvaged_rows(&self) {
+        if let Some(running) = self.backend.server.node().and_then(NodeControl::running)
+            && running.set_aside_rows().is_some_and(|rows| rows.is_unsalvaged)
+            && !running.refill_status().is_rolled_back
+        {
+            let check = running.check_set_aside_rows();
+            self.set_aside_rows.fresh(Duration::ZERO, READ_WITHIN, check).await;
+        }
     }
 
     pub(super) async fn measure_store(&self) {
@@ -302,6 +314,8 @@ impl WatchState {
             .map(|running| running.refill_status())
             .unwrap_or_default();
         let waits = node.running().map(|running| running.refill_waits()).unwrap_or_default();
+        let set_aside = node.running().and_then(NodeRuntime::set_aside_rows);
+        let set_aside = set_aside.filter(|rows| rows.is_unsalvaged || refill.is_rolled_back);
         clear_recorded_backups(&self.backend);
         let mut returning = node.running().map(NodeRuntime::returning_nodes).unwrap_or_default();
         returning.retain(|one| view.members.iter().any(|member| member.id == one.former && !member.up));
@@ -318,6 +332,10 @@ impl WatchState {
             returning: returning.into_iter().take(RETURNING_MAX).map(Into::into).collect(),
             is_rolled_back: refill.is_rolled_back,
             is_refill_stuck: refill.is_stuck,
+            lacks_registry: refill.is_stuck.then_some(refill.lacks_registry),
+            // A member that still refills marks its rows early, but they cannot be salvaged yet.
+            is_unsalvaged: set_aside.is_some() && !refill.is_rolled_back,
+            old_copy: set_aside.map(|rows| rows.path.to_string_lossy().into_owned()),
             refill_awaits: waits.awaited.map(|id| id.0),
             refill_blocker: waits.blocker.map(|id| id.0),
             idle_list: hash_of(&self.own_idle_disks()),

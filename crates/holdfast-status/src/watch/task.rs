@@ -165,7 +165,9 @@ impl WatchTask {
             Some(WatchMessage::IdleWanted) => self.state.send_idle_list(from),
             Some(WatchMessage::IdlePart(part)) => self.state.receive_idle_part(part),
             Some(WatchMessage::Failed(report)) => self.state.receive_failure(from, report),
-            Some(WatchMessage::GiveUpRefill) => self.state.give_up_own_refill(),
+            Some(WatchMessage::GiveUpRefill { accepts_empty_registry }) => {
+                self.state.give_up_own_refill(accepts_empty_registry);
+            }
             Some(WatchMessage::ApproveReturn(node)) => self.state.approve_return_here(node),
             Some(WatchMessage::LoadWanted) => self.state.measure_load_for(from),
             Some(WatchMessage::Load(part)) => self.state.receive_load(from, part),

@@ -97,7 +97,14 @@ pub(super) fn remove_rows(disk: &Disk, root: &Path, home: &Path) -> io::Result<(
             disk.remove_if_present(&home.join(name))?;
         }
     }
-    row_directories(home)?.iter().try_for_each(fs::remove_dir_all)?;
+    for path in row_directories(home)? {
+        // The mark of unsalvaged rows is a file with the same prefix as their directory.
+        if path.is_file() {
+            fs::remove_file(path)?;
+        } else {
+            fs::remove_dir_all(path)?;
+        }
+    }
     disk.sync_dir(WhichSync::Root, home)?;
     if home != root {
         let _ = fs::remove_dir(home);

@@ -495,7 +495,7 @@ pub struct NodeSettings {
 pub enum LostDiskAction {
     /// Fill the store from the other nodes, and answer no reads until it is complete
     Fill,
-    /// Answer reads at once, and do without what no other node has
+    /// Answer reads at once, and do without what no other node has. Waits if no node has the buckets and keys
     GiveUp,
 }
 

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::has_peers;
+use holdfast_store::is_old_copy_name;
 use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
@@ -28,7 +29,8 @@ use directory::data_directories;
 /// It ends with what was saved and what may be wrong, and with exit code 6 if something was lost.
 ///
 /// For the disks of a cluster, or copies of them, this gives the running cluster what it has lost,
-/// and writes nothing to DIR. It needs an operator's shell. Records return only after a question.
+/// and writes nothing to DIR. A member's `store/old-copy-N` is such a disk, also while it runs.
+/// It needs an operator's shell. Records return only after a question.
 /// The exit code is 1 if objects stay unreadable, and 6 if another run can save more.
 #[derive(Args, Debug)]
 pub struct SalvageArgs {
@@ -61,6 +63,13 @@ impl SalvageArgs {
 }
 
 pub fn run(args: &SalvageArgs, json: bool) -> Result<(), Failure> {
+    // A directory `old-copy-N` is an old disk even on a node without peers, and also while its member runs (rule U3).
+    if args.directories.iter().any(|path| is_old_copy_name(path)) && args.to.is_none() && !args.as_last_copy {
+        return client_runtime()?.block_on(async {
+            let directories = data_directories(&old_disks::with_owners(&args.directories, &args.rest).await?)?;
+            old_disks::run(&directories, args.consent(), &args.rest, json).await
+        });
+    }
     let directories = data_directories(&args.directories)?;
     let from_old_disks = || client_runtime()?.block_on(old_disks::run(&directories, args.consent(), &args.rest, json));
     let must_mend = args.to.is_some() || args.as_last_copy;

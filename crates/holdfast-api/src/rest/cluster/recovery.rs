@@ -56,6 +56,7 @@ async fn previewed(app: &RestState, chosen: RecoveryPlan) -> ApiResult<RecoveryP
     let mut proposal = RecoveryProposal::default();
     (proposal.id, proposal.summary, proposal.risks) = (chosen.id, chosen.summary, chosen.risks);
     (proposal.step, proposal.gives_up) = (chosen.step.name().into(), chosen.step.gives_up());
+    (proposal.empties_registry, proposal.afterwards) = (chosen.empties_registry, chosen.afterwards);
     if let Some(change) = chosen.change {
         let planned = plan(app, &layout_request(change, chosen.uncovered)).await.map_err(|refusal| match refusal.error {
             "no_room" => Problem {
@@ -94,6 +95,15 @@ pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiRes
             "run `holdfast recover` again, and read the new proposal",
         ));
     };
+    if chosen.empties_registry && !request.accept_empty_registry {
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "would_empty_registry",
+            "giving up would leave no bucket and no access key, because no running member has them",
+            "bring back what is missing; otherwise stop every server, and run `holdfast salvage DIR --as-last-copy` as \
+             `holdfast cluster status` says. `holdfast recover --give-up --accept-empty-registry` accepts the loss",
+        ));
+    }
     if chosen.step.gives_up() && !request.give_up {
         return Err(Problem::new(
             StatusCode::CONFLICT,
@@ -120,7 +130,7 @@ pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiRes
         return apply_request(&app, &caller, &layout_request(change, chosen.uncovered)).await;
     }
     if chosen.admitted.is_empty() {
-        app.watch.state().give_up_refills(operator);
+        app.watch.state().give_up_refills(operator, chosen.empties_registry);
     } else {
         app.watch.state().approve_returns(operator, &chosen.admitted);
     }

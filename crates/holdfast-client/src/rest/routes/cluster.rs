@@ -113,8 +113,20 @@ impl RestClient {
     pub async fn admit_returning_nodes(&self, id: &str) -> Result<RestAnswer<ChangeApplied>, Error> {
         let consent = RecoveryConsent {
             id: id.to_owned(),
-            give_up: false,
             admit: true,
+            ..RecoveryConsent::default()
+        };
+        self.ask(Call::new(Method::POST, &["cluster", "recovery"]).json(&consent))
+            .await
+    }
+
+    /// Carries out a recovery proposal that leaves no bucket and no access key, unlike [`Self::recover`].
+    pub async fn give_up_registry(&self, id: &str) -> Result<RestAnswer<ChangeApplied>, Error> {
+        let consent = RecoveryConsent {
+            id: id.to_owned(),
+            give_up: true,
+            accept_empty_registry: true,
+            ..RecoveryConsent::default()
         };
         self.ask(Call::new(Method::POST, &["cluster", "recovery"]).json(&consent))
             .await

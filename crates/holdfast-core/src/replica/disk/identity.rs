@@ -77,8 +77,9 @@ impl Identity {
     ) -> Result<Self, ReadError> {
         let was_ahead = was_ahead(bound, config.started_ms);
         let is_alone = config.layout.members().len() == 1;
-        // A disk restored from an old copy must merge its old records before it gives up on lost data (rule T7).
-        let gives_up = config.gives_up_lost_data && !is_rolled_back(storage);
+        // A member with peers gives up in `refill.rs`, which checks that a registry remains (rule U4). So does a disk
+        // that was restored from an old copy, because it must first merge its old records (rule T7).
+        let gives_up = config.gives_up_lost_data && is_alone && !is_rolled_back(storage);
         let identity = match storage.get(Space::Meta, IDENTITY_KEY)? {
             None => Self {
                 actor: config.fresh_actor,
@@ -86,8 +87,8 @@ impl Identity {
                 unclean_boot: 0,
                 born_ms: config.started_ms,
                 disk: match config.is_disk_lost {
-                    // An empty disk counts as complete if no other node can refill it, or the operator gave up.
-                    _ if is_alone || gives_up => DataState::Whole,
+                    // An empty disk counts as complete if no other node can refill it.
+                    _ if is_alone => DataState::Whole,
                     true => DataState::Lost,
                     false => DataState::New,
                 },

@@ -47,6 +47,8 @@ pub(crate) struct DiskState {
     /// Whether this node may answer for what its disk holds.
     trust: DiskTrust,
     refill: RefillState,
+    /// Whether rows that this disk has set aside wait for a salvage. The runtime knows that, also after a restart.
+    has_unsalvaged_rows: bool,
     /// The homes of the old layout whose rows and acceptor states this node has copied since the layout changed.
     filled_from: BTreeSet<NodeId>,
     /// What this node has heard of the other members' disks.
@@ -100,6 +102,7 @@ impl DiskState {
             identity,
             trust: DiskTrust::new(announcement, is_alone, identity.disk),
             refill,
+            has_unsalvaged_rows: false,
             filled_from: BTreeSet::new(),
             peer_history: PeerHistory::read(storage)?,
             clock: Clock::start(bound),

@@ -3,8 +3,9 @@
 //! A rolled-back disk then takes its old records, but only where no *sound home* is left. A sound home may have
 //! forgotten a deletion (rule G3), so a record that it lacks must not return.
 //!
-//! **Invariant**: a rolled-back disk abstains until each of its keys has come from a sound home, or from its old
-//! records. Otherwise the sweep would delete the pieces that only those records name.
+//! **Invariants**: a rolled-back disk abstains until each of its keys has come from a sound home, or from its old
+//! records. Otherwise the sweep would delete the pieces that only those records name. No refill is given up while that
+//! would leave the cluster without a registry, unless an operator has accepted just that (rule U4).
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -19,15 +20,17 @@ use crate::types::member::facts::Trust;
 use crate::types::old_copy::{OldRecordsCursor, ROLLED_BACK_KEY};
 use crate::types::place::Place;
 use crate::types::storage::{Batch, Space, Storage};
-use crate::wire::effect::Effect;
+use crate::wire::effect::{Effect, Notice};
 
-/// What the status shows of a disk's refill. Both flags are false on a disk that is not refilling.
+/// What the status shows of a disk's refill. All flags are false on a disk that is not refilling.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct RefillStatus {
     /// The disk was an old copy. It has kept its pieces, and its records have been moved aside.
     pub is_rolled_back: bool,
     /// The refill has copied from every reachable member with complete data, but needs further members to finish.
     pub is_stuck: bool,
+    /// This disk has no row of the registry, and no sound member is up that could supply one (rule U4).
+    pub lacks_registry: bool,
 }
 
 /// What the refill of chunks waits for, as far as one member knows (rule E8).
@@ -56,6 +59,9 @@ pub(crate) struct RefillState {
     /// Otherwise, once one of them had given up, the others would skip their own old records, which may be newer.
     fellows: BTreeSet<NodeId>,
     giving_up: GivingUp,
+    /// An operator has accepted that giving up leaves no bucket and no access key.
+    accepts_empty_registry: bool,
+    has_reported_refusal: bool,
 }
 
 /// Whether this store has replaced an old copy, and has not finished its refill.
@@ -71,7 +77,7 @@ impl RefillState {
         Self {
             status: RefillStatus {
                 is_rolled_back: is_rolled_back(storage),
-                is_stuck: false,
+                ..RefillStatus::default()
             },
             fellows: ids.iter().map(|id| NodeId(u64::from_be_bytes(*id))).collect(),
             giving_up: if config.gives_up_lost_data {
@@ -79,6 +85,7 @@ impl RefillState {
             } else {
                 GivingUp::No
             },
+            ..Self::default()
         }
     }
 }
@@ -90,6 +97,19 @@ impl Disk<'_> {
         }
     }
 
+    pub(crate) const fn accept_empty_registry(&mut self) {
+        self.state.refill.accepts_empty_registry = self.state.trust.is_filling();
+    }
+
+    /// Whether rows that this disk has set aside wait for a salvage, and so keep the gate shut (rule U3).
+    pub(crate) const fn has_unsalvaged_rows(&self) -> bool {
+        self.state.has_unsalvaged_rows
+    }
+
+    pub(crate) const fn note_unsalvaged_rows(&mut self, exist: bool) {
+        self.state.has_unsalvaged_rows = exist;
+    }
+
     /// Checks whether this disk's refill has run out of sources, and ends it if an operator has accepted the data loss.
     pub(crate) fn judge_refill(&mut self) {
         if !self.state.trust.is_filling() {
@@ -97,17 +117,42 @@ impl Disk<'_> {
         }
         self.note_fellows();
         let (is_stuck, stamp) = (self.has_exhausted_sources(), self.layout().stamp());
+        let (lacks_registry, is_ordered_at_start) = (self.lacks_registry(), self.config().gives_up_lost_data);
         let refill = &mut self.state.refill;
-        refill.status.is_stuck = is_stuck && refill.giving_up == GivingUp::No;
-        if !is_stuck || refill.giving_up != GivingUp::Ordered {
+        // A disk without old records has nothing to merge, so an order from the start does not wait until it is stuck.
+        let skips_refill = is_ordered_at_start && !refill.status.is_rolled_back;
+        let is_due = skips_refill || is_stuck && refill.giving_up == GivingUp::Ordered;
+        let is_refused = is_due && lacks_registry && !refill.accepts_empty_registry;
+        refill.status.lacks_registry = lacks_registry;
+        refill.status.is_stuck = is_stuck && (is_refused || refill.giving_up == GivingUp::No);
+        if !is_due {
             return;
         }
-        if refill.status.is_rolled_back {
+        if is_refused {
+            // The order stays, because another member may have a registry, and be giving up at this moment.
+            if is_stuck && is_ordered_at_start && !core::mem::replace(&mut refill.has_reported_refusal, true) {
+                self.emit(Effect::Notice(Notice::GivingUpRefused));
+            }
+        } else if refill.status.is_rolled_back {
             refill.giving_up = GivingUp::TakingOldRecords(stamp);
             self.emit(Effect::ReadOldRecords(OldRecordsCursor::default()));
         } else {
             self.end_filling();
         }
+    }
+
+    /// A refilling disk has rows of the registry only from a sound member, or from an operator's salvage (rule R4).
+    fn lacks_registry(&self) -> bool {
+        let is_sound = |node| self.trust_of(node) == Some(Trust::Sound);
+        self.buckets().registry().is_empty() && !self.others_up().any(is_sound)
+    }
+
+    /// Whether this disk was rolled back, and fewer than `needed` of the other `homes` have been complete ever since.
+    /// Its refill can then end only because another member has given up, so its old rows may hold last copies (rule U3).
+    pub(super) fn depends_on_fellows(&self, homes: &[NodeId], needed: usize) -> bool {
+        let refill = &self.state.refill;
+        let sound = (homes.iter()).filter(|home| **home != self.me() && !refill.fellows.contains(home));
+        refill.status.is_rolled_back && homes.contains(&self.me()) && sound.count() < needed
     }
 
     fn others_up(&self) -> impl Iterator<Item = NodeId> {

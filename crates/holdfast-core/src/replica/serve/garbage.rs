@@ -151,7 +151,7 @@ fn answer_gc_request(
             GcReply::Named(committed_parts(step, parts)),
             step.io().storage.last_write(),
         ),
-        GcRequest::Hints(partitions) => (GcReply::Hints(hints_held(step, partitions)), WriteSeq(0)),
+        GcRequest::Hints(partitions) => (GcReply::Hints(hints_for_gate(step, partitions)), WriteSeq(0)),
         GcRequest::Testimony(partitions, place) => {
             let testimony = testify(step, from, place.as_deref())?;
             (GcReply::Testimony(hints_held(step, partitions), testimony), WriteSeq(0))
@@ -285,6 +285,16 @@ fn parts_of_open_uploads(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<Pa
         Visit::Next
     })?;
     if damaged { Err(ReadError::Corrupt) } else { Ok(parts) }
+}
+
+/// Reports unsalvaged rows as hints of every partition, because they may be all that names a piece (rule U3). The
+/// collectors of all members then free only replaced bodies (rule X1), even those of earlier releases.
+fn hints_for_gate(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
+    let mut held = hints_held(step, partitions);
+    for (_, holds, _) in &mut held.partitions {
+        *holds |= step.disk().has_unsalvaged_rows();
+    }
+    held
 }
 
 fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {

@@ -172,6 +172,11 @@ fn the_registry_never_returns_from_an_old_copy() {
     roll_back(&mut cluster, snapshots);
     cluster.isolate(d);
     cluster.loses = |_, _, _| false;
+    // Giving up once left no bucket without a word (rule U4).
+    cluster.feed(a, Input::GiveUpRefill);
+    cluster.pass_ms(REFILL_MS);
+    assert!(is_stuck(&cluster, a) && cluster.nodes[a].0.refill_status().lacks_registry);
+    cluster.feed(a, Input::AcceptEmptyRegistry);
     give_up(&mut cluster, &[a, b, c]);
     assert!(cluster.nodes[a].0.registry().bucket("bucket").is_none());
 }
@@ -222,6 +227,42 @@ fn is_collected(cluster: &SmallCluster) -> bool {
 fn the_sweep_removes_the_kept_piece_of_a_deleted_object() {
     let (mut cluster, _) = with_a_revived_piece(false);
     assert!(happens(&mut cluster, 3 * COLLECTION_MS, is_collected));
+}
+
+/// After giving up, the sweep deleted the pieces that only the old rows named (rule U3).
+#[test]
+fn no_member_sweeps_while_one_has_unsalvaged_rows() {
+    let (mut cluster, a) = with_a_revived_piece(false);
+    let other = (a + 1) % cluster.nodes.len();
+    cluster.feed(other, Input::UnsalvagedRows(true));
+    assert!(!happens(&mut cluster, 3 * COLLECTION_MS, is_collected));
+    cluster.feed(other, Input::UnsalvagedRows(false));
+    assert!(happens(&mut cluster, 3 * COLLECTION_MS, is_collected));
+}
+
+/// Only the wiped disk gives up, and the rolled-back one then refills from it, although it alone had the last write.
+#[test]
+fn old_rows_need_a_salvage_if_the_refill_has_ended_only_because_another_member_gave_up() {
+    for is_beside_wiped_disk in [false, true] {
+        let (mut cluster, [a, b, ..]) = four_nodes_with_bucket(None);
+        let snapshots = take_snapshots(&mut cluster, &[a]);
+        if is_beside_wiped_disk {
+            cluster.loses = |_, _, message| matches!(message, Message::Compare { .. });
+        }
+        roll_back(&mut cluster, snapshots);
+        if is_beside_wiped_disk {
+            cluster.wipe(b, true);
+            cluster.loses = |_, _, _| false;
+            cluster.pass_ms(REFILL_MS);
+            give_up(&mut cluster, &[b]);
+        }
+        let is_sound = |cluster: &SmallCluster| cluster.nodes[a].0.trust() == Trust::Sound;
+        assert!(happens(&mut cluster, REFILL_MS, is_sound));
+        assert_eq!(
+            cluster.notices.contains(&Notice::OldRowsNeedSalvage),
+            is_beside_wiped_disk
+        );
+    }
 }
 
 /// No member can repair that piece (rule R5).

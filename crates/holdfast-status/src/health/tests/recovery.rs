@@ -178,6 +178,10 @@ fn refills_are_given_up_only_when_all_are_stuck() {
         (report.is_refill_stuck, report.is_rolled_back) = (true, true);
     }
     story.proposes(Some(EndRefill), "--as-last-copy");
+    story.report(3).is_rolled_back = false;
+    story.proposes(Some(EndRefill), "--as-last-copy");
+    story.report(3).lacks_registry = Some(false);
+    story.proposes(Some(EndRefill), "`holdfast recover --give-up`");
 }
 
 #[test]

@@ -74,6 +74,9 @@ fn name_of(object: LostKeyJson) -> ObjectName {
 /// The old disks that a healthy cluster can do without, or `None` if it is not healthy. The directory of a present
 /// member is never among them, because it cannot be told from a copy.
 pub async fn erasable_paths(cluster: &TargetCluster, disks: &[SourceDisk]) -> Option<Vec<String>> {
+    if disks.iter().all(|disk| disk.present.is_none()) {
+        return Some(Vec::new());
+    }
     for _ in 0..HEALTH_POLLS {
         let status = cluster.rest.cluster().await.ok()?.into_typed();
         if status.verdict == HealthVerdict::Ok {

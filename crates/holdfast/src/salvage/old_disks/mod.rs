@@ -3,15 +3,19 @@
 //!
 //! `source.rs` opens the directories. `records.rs` and `pieces.rs` make the offers, `check.rs` asks what is still lost,
 //! `earlier.rs` looks for substitutes, and `report.rs` prints all that.
+//! `registry.rs` lists what never returns, and `set_aside.rs` ends a member's wait for the salvage.
 //!
-//! **Invariants**: nothing is written to a directory. The command keeps no state, so it can be interrupted and repeated.
+//! **Invariants**: nothing is written to a directory; only a running member's mark of unsalvaged rows is removed.
+//! The command keeps no state, so it can be interrupted and repeated.
 
 mod check;
 mod cluster;
 mod earlier;
 mod pieces;
 mod records;
+mod registry;
 mod report;
+mod set_aside;
 mod source;
 
 use std::collections::BTreeSet;
@@ -26,7 +30,9 @@ use check::CheckedCluster;
 use cluster::TargetCluster;
 use earlier::OlderRecords;
 use records::{RecordPass, offer_records};
+use registry::RegistryDifferences;
 use report::SalvageReport;
+pub use set_aside::with_owners;
 use source::SourceDisk;
 
 /// What the operator has agreed to on the command line.
@@ -40,13 +46,18 @@ pub struct Consent {
 
 /// Offers what the data `directories` hold to the cluster.
 pub async fn run(directories: &[PathBuf], consent: Consent, rest: &RestArgs, json: bool) -> Result<(), Failure> {
-    directories.iter().try_for_each(|data| source::refuse_if_in_use(data))?;
+    let running = directories.iter().map(|data| source::is_running(data));
+    let running = running.collect::<Result<Vec<_>, _>>()?;
     let cluster = TargetCluster::connect(rest).await?;
-    let disks = directories.iter().map(|data| SourceDisk::open(data, cluster.id));
+    let disks =
+        (directories.iter().zip(running)).map(|(data, is_running)| SourceDisk::open(data, is_running, cluster.id));
     let disks = disks.collect::<Result<Vec<_>, _>>()?;
-    let mut report = SalvageReport::new(json, directories, consent);
+    let mut report = SalvageReport::new(json, &Vec::from_iter(disks.iter().map(SourceDisk::named_path)), consent);
     match save(&cluster, &disks, consent, &mut report).await {
-        Ok(()) => report.finish(&disks),
+        Ok(()) => {
+            let ended_wait = set_aside::end_wait(&disks, &report, consent.records);
+            report.finish(&disks).and(ended_wait)
+        }
         Err(failure) => Err(report.interrupted_by(failure)),
     }
 }
@@ -73,6 +84,7 @@ async fn save(
         }
     }
     pieces::offer_pieces(cluster, disks, report).await?;
+    report.registry = RegistryDifferences::find(cluster, disks).await;
     let mut checked = CheckedCluster::check(cluster, report).await?;
     if save_lost(cluster, disks, &checked.lost_keys(), consent, report).await? {
         checked = CheckedCluster::check(cluster, report).await?;

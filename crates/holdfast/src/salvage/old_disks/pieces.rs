@@ -34,11 +34,9 @@ pub async fn offer_pieces(
 ) -> Result<(), Failure> {
     let mut transfers = Transfers::new();
     for (at, source) in disks.iter().enumerate() {
+        let Some(present) = &source.present else { continue };
         report.begin_stage(&format!("Saving pieces of {}", source.data.display()));
-        let (disk, mut walk) = (
-            source.present.rows().map(|rows| rows.disk()),
-            source.present.store.pieces(),
-        );
+        let (disk, mut walk) = (present.rows().map(|rows| rows.disk()), present.store.pieces());
         loop {
             let page = Vec::from_iter(walk.by_ref().take(PAGE_PIECES));
             let Some(last) = page.last() else { break };
@@ -105,7 +103,7 @@ impl<'a> OldChunk<'a> {
 }
 
 fn find_pieces<'a>(disks: &'a [SourceDisk], header: &ChunkHeader) -> FoundPieces<'a> {
-    let stores = disks.iter().map(|disk| &disk.present.store);
+    let stores = disks.iter().filter_map(|disk| Some(&disk.present.as_ref()?.store));
     let in_store = |store: &'a OldStore| {
         let pieces = store.pieces_of(header.partition, header.id);
         pieces.into_iter().map(move |old| (store, old))

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::salvage::{OldRecordWalk, OldSource, chunks_of};
 use holdfast_core::types::place::Place;
+use holdfast_core::wire::message::Refusal;
 use holdfast_core::wire::salvage::{RecordOffer, SalvageOffer, SalvageOutcome};
 use holdfast_terminal::failure::Failure;
 
@@ -79,6 +80,11 @@ pub async fn offer_records(
                 SalvageOutcome::LacksBucket if old_buckets.contains_key(&offer.place.bucket) => {
                     let bucket = old_buckets[&offer.place.bucket].clone();
                     report.list(ObjectFinding::WithoutBucket, &name_of(bucket, &offer))?;
+                }
+                // The bucket was created again with other shards, so the key has another place in it.
+                SalvageOutcome::Refused(Refusal::Malformed) if old_buckets.contains_key(&offer.place.bucket) => {
+                    let bucket = old_buckets[&offer.place.bucket].clone();
+                    report.list(ObjectFinding::Withheld, &name_of(bucket, &offer))?;
                 }
                 other => report.note_record_outcome(&other),
             }

@@ -18,6 +18,7 @@ use holdfast_terminal::wording::{amount, grouped, some_of};
 use serde_json::{Value, json};
 
 use super::Consent;
+use super::registry::RegistryDifferences;
 use super::source::SourceDisk;
 use crate::salvage::progress::Progress;
 
@@ -99,6 +100,7 @@ impl Unsettled {
 pub struct SalvageReport {
     out: Printer,
     stage: Option<Stage>,
+    pub registry: Option<RegistryDifferences>,
     counts: BTreeMap<ObjectFinding, u64>,
     saved_pieces: u64,
     saved_bytes: u64,
@@ -119,6 +121,7 @@ impl SalvageReport {
         Self {
             out: Printer::for_changes(json),
             stage: None,
+            registry: None,
             counts: BTreeMap::new(),
             saved_pieces: 0,
             saved_bytes: 0,
@@ -271,7 +274,22 @@ impl SalvageReport {
         )
     }
 
-    fn changes(&self) -> Changes {
+    /// Whether the cluster has decided on every record, and no further run can bring one back.
+    pub fn has_offered_all(&self) -> bool {
+        use ObjectFinding::{Earlier, Previewed, WithoutBucket};
+        let open = [Previewed, WithoutBucket, Earlier].map(|finding| self.count(finding));
+        open == [0; 3] && self.unsettled_records.count + self.unsettled_bodies.count == 0
+    }
+
+    /// Whether the old disks have records that the cluster lacks, and has not taken.
+    pub fn has_left_out(&self) -> bool {
+        use ObjectFinding::{Damaged, Undecryptable, Withheld};
+        [Withheld, Damaged, Undecryptable]
+            .into_iter()
+            .any(|finding| self.count(finding) > 0)
+    }
+
+    pub fn changes(&self) -> Changes {
         if self.saved_count() == 0 {
             return Changes::None;
         }
@@ -302,6 +320,7 @@ impl SalvageReport {
                  that an object was lost."
             ));
         }
+        lines.extend(self.registry.iter().flat_map(RegistryDifferences::sentences));
         let (lost, unavailable) = (self.count(ObjectFinding::Lost), self.count(ObjectFinding::Unavailable));
         let found = match (lost, unavailable) {
             (0, 0) => "none is lost".to_owned(),
@@ -332,6 +351,7 @@ impl SalvageReport {
                 "checked": self.checked, "lost": count(ObjectFinding::Lost), "unavailable": count(ObjectFinding::Unavailable),
                 "unlisted_buckets": self.unlisted_buckets,
             },
+            "registry": self.registry.as_ref().map(RegistryDifferences::json),
             "damage": damage,
             "next": next,
         })

@@ -21,29 +21,41 @@ const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct SourceStore {
     pub store: OldStore,
+    pub path: PathBuf,
     /// The member's last layout. Without it the store's records cannot be judged, so only its pieces are salvaged.
     layout: Option<Arc<Layout>>,
+    is_set_aside: bool,
 }
 
 impl SourceStore {
     pub fn rows(&self) -> Option<OldSource<'_>> {
-        Some(OldSource::new(&self.store, self.layout.clone()?))
+        let layout = self.layout.clone()?;
+        Some(if self.is_set_aside {
+            OldSource::set_aside(&self.store, layout)
+        } else {
+            OldSource::new(&self.store, layout)
+        })
     }
 }
 
 pub struct SourceDisk {
     pub data: PathBuf,
-    pub present: SourceStore,
+    /// `None` while the member runs: the cluster then reads this store itself, with all pieces (rule U3).
+    pub present: Option<SourceStore>,
     /// Earlier metadata that the member has moved aside (rule T7). Their pieces lie in the present store.
     pub old_copies: Vec<SourceStore>,
 }
 
-pub fn refuse_if_in_use(data: &Path) -> Result<(), Failure> {
+/// Whether a member runs on a directory. It is refused if that member has set no rows aside, which alone are a source.
+pub fn is_running(data: &Path) -> Result<bool, Failure> {
     for _ in 0..LOCK_CHECKS {
         if !is_in_use(data) {
-            return Ok(());
+            return Ok(false);
         }
         std::thread::sleep(LOCK_PAUSE);
+    }
+    if old_copies(&data.join("store")).is_ok_and(|copies| !copies.is_empty()) {
+        return Ok(true);
     }
     Err(Failure::new(
         format!("a running member uses {}", data.display()),
@@ -52,7 +64,7 @@ pub fn refuse_if_in_use(data: &Path) -> Result<(), Failure> {
 }
 
 impl SourceDisk {
-    pub fn open(data: &Path, cluster: ClusterId) -> Result<Self, Failure> {
+    pub fn open(data: &Path, is_running: bool, cluster: ClusterId) -> Result<Self, Failure> {
         let member = FormerMember::read(data);
         if let Some(other) = member
             .as_ref()
@@ -68,35 +80,56 @@ impl SourceDisk {
             ));
         }
         let member = member.filter(|member| member.cluster == cluster);
-        let open = |path: &Path| -> Result<SourceStore, Failure> {
+        let open = |path: &Path, copy_number: Option<u32>| -> Result<SourceStore, Failure> {
             let store = OldStore::open(path).map_err(|error| {
                 let advice = "check that the disk is mounted, and run this as a user who may read it";
                 Failure::new(format!("{} cannot be read: {error}", path.display()), advice)
             })?;
-            let layout = member.as_ref().and_then(|member| member.last_layout(layout_of(&store)));
-            Ok(SourceStore { store, layout })
+            let layout = member.as_ref().and_then(|member| {
+                // A member's first rows store no layout until it changes, whatever its later rows have heard of.
+                let is_first = copy_number == Some(1) && store.damage().is_empty();
+                member.last_layout(layout_of(&store).or_else(|| member.first_layout().filter(|_| is_first)))
+            });
+            Ok(SourceStore {
+                store,
+                path: path.to_owned(),
+                layout,
+                is_set_aside: copy_number.is_some(),
+            })
         };
         let root = data.join("store");
-        let present = open(&root)?;
-        if present.layout.is_none() {
+        let present = (!is_running).then(|| open(&root, None)).transpose()?;
+        if present
+            .as_ref()
+            .map_or(member.is_none(), |present| present.layout.is_none())
+        {
             note(format_args!(
                 "warning: the identity in {} is missing or damaged, so only its pieces are offered, and no records",
                 data.display()
             ));
         }
-        let copies = old_copies(&root).unwrap_or_default().into_iter();
-        let copies = copies.filter_map(|(_, path)| {
-            let opened = open(&path).inspect_err(|failure| note(format_args!("warning: {}", failure.what)));
-            opened.ok()
-        });
+        let mut copies = Vec::new();
+        for (number, path) in old_copies(&root).unwrap_or_default() {
+            match open(&path, Some(number)) {
+                Ok(copy) => copies.push(copy),
+                Err(failure) if is_running => return Err(failure),
+                Err(failure) => note(format_args!("warning: {}", failure.what)),
+            }
+        }
         Ok(Self {
             data: data.to_owned(),
             present,
-            old_copies: copies.collect(),
+            old_copies: copies,
         })
     }
 
+    /// The path by which another run finds this source. A running member is named by its latest old copy.
+    pub fn named_path(&self) -> PathBuf {
+        let copy = self.old_copies.first().filter(|_| self.present.is_none());
+        copy.map_or(&self.data, |copy| &copy.path).clone()
+    }
+
     pub fn stores(&self) -> impl Iterator<Item = &SourceStore> {
-        std::iter::once(&self.present).chain(&self.old_copies)
+        self.present.iter().chain(&self.old_copies)
     }
 }

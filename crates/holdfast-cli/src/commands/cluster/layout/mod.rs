@@ -228,6 +228,7 @@ fn recovery_args(last_resort: &LastResortArgs, how: ChangeArgs) -> Result<recove
         dry_run: how.dry_run,
         no_wait: how.no_wait,
         give_up: false,
+        accept_empty_registry: false,
         admit: false,
         rest: how.rest,
     })

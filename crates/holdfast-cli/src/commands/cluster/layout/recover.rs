@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use holdfast_client::rest::RestClient;
+use holdfast_client::types::advice::Advice;
 use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::layout::{ChangePhase, LayoutStatus};
 use holdfast_client::types::recovery::{Recovery, RecoveryProposal};
@@ -11,6 +12,7 @@ use holdfast_terminal::confirm::{can_ask, confirm};
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::{Printer, escape_control};
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{PREVIEWS_MAX, read_status, wait};
@@ -52,6 +54,9 @@ pub struct RecoverArgs {
     /// Allow a step that may lose acknowledged writes, if there is no other. Make a backup first
     #[arg(long)]
     pub give_up: bool,
+    /// With --give-up: go on although no member has the buckets and access keys, which are then gone
+    #[arg(long, requires = "give_up")]
+    pub accept_empty_registry: bool,
     /// With --yes: admit a node that you have given a new disk. It gets all keys of the cluster
     #[arg(long)]
     pub admit: bool,
@@ -63,7 +68,7 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
     let (rest, mut out) = (args.rest.client()?, Printer::for_changes(json));
     note_mount_delay(&rest, json).await;
     let mut proposals = 0;
-    let (before, applied, step) = loop {
+    let (before, applied, step, afterwards) = loop {
         proposals += 1;
         let is_retried = |error: &holdfast_client::Error| {
             (error.has_code("proposal_outdated") || error.has_code("layout_outdated")) && proposals < PREVIEWS_MAX
@@ -98,6 +103,8 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
         let admits = proposal.step == ADMIT_STEP;
         let answer = if admits {
             rest.admit_returning_nodes(&proposal.id).await
+        } else if proposal.empties_registry {
+            rest.give_up_registry(&proposal.id).await
         } else {
             rest.recover(&proposal.id, args.give_up).await
         };
@@ -108,7 +115,7 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
                 args.admit = false;
                 await_admitted(&rest, &proposal.id, json).await?;
             }
-            Ok(applied) => break (before, applied, proposal.step.clone()),
+            Ok(applied) => break (before, applied, proposal.step.clone(), proposal.afterwards.clone()),
             // No retry with --yes if the next proposal might give up more or admit another node, as nobody reads it.
             Err(error) if is_retried(&error) && !((args.give_up || admits) && args.yes) => {
                 wait::note_unless_json("The cluster has changed meanwhile. Checking it again.", json);
@@ -117,25 +124,30 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
             Err(error) => return Err(error.into()),
         }
     };
-    if args.no_wait {
-        let text = "The recovery has begun. Follow it with `holdfast cluster status`.";
-        out.line(text, || applied.into_json())?;
-        return out.finish();
-    }
-    if step == SINGLE_COPIES_STEP {
+    let text = if args.no_wait {
+        "The recovery has begun. Follow it with `holdfast cluster status`.".to_owned()
+    } else if step == SINGLE_COPIES_STEP {
         wait::until(&ALL_PHASES, &args.rest, &before, applied.epoch, json).await?;
         let status = status::status_text(&rest.cluster().await?, false, None);
-        let text = format!("Large writes are accepted with a single copy. What remains:\n{status}");
-        out.lines(text, || applied.into_json())?;
-        return out.finish();
-    }
-    if step == END_REFILL_STEP {
-        await_refills(&rest, json).await?;
+        format!("Large writes are accepted with a single copy. What remains:\n{status}")
     } else {
-        wait::until(&ENDS, &args.rest, &before, applied.epoch, json).await?;
+        if step == END_REFILL_STEP {
+            await_refills(&rest, json).await?;
+        } else {
+            wait::until(&ENDS, &args.rest, &before, applied.epoch, json).await?;
+        }
+        if json { String::new() } else { final_state(&rest).await? }
+    };
+    print_ending(out, text, applied.into_json(), &afterwards)
+}
+
+/// Prints the result. After giving up, its last line names the salvage (rule U4).
+fn print_ending(mut out: Printer, mut text: String, mut value: Value, afterwards: &Advice) -> Result<(), Failure> {
+    if !afterwards.ways.is_empty() {
+        text = format!("{}\nNext: {}.", text.trim_end(), escape_control(&afterwards.text()));
+        value["next"] = json!(afterwards);
     }
-    let text = if json { String::new() } else { final_state(&rest).await? };
-    out.lines(text, || applied.into_json())?;
+    out.lines(text, || value)?;
     out.finish()
 }
 
@@ -227,7 +239,9 @@ fn proposal_text(recovery: &Recovery, proposal: &RecoveryProposal) -> String {
 
 fn require_consent(recovery: &Recovery, proposal: &RecoveryProposal, args: &RecoverArgs) -> Result<(), Failure> {
     let admits = proposal.step == ADMIT_STEP;
-    let warning = if proposal.gives_up {
+    let warning = if proposal.empties_registry {
+        "giving up would leave no bucket and no access key, because no running member has them"
+    } else if proposal.gives_up {
         "this step may lose acknowledged writes for good"
     } else if admits {
         "this step gives all keys of the cluster to a node with an empty disk"
@@ -236,7 +250,9 @@ fn require_consent(recovery: &Recovery, proposal: &RecoveryProposal, args: &Reco
     } else {
         "this changes the cluster as shown"
     };
-    let lacks_flag = (proposal.gives_up && !args.give_up) || (admits && !args.admit && (args.yes || !can_ask()));
+    let lacks_flag = (proposal.gives_up && !args.give_up)
+        || (proposal.empties_registry && !args.accept_empty_registry)
+        || (admits && !args.admit && (args.yes || !can_ask()));
     if lacks_flag {
         let failure = Failure::usage(warning, "do what `holdfast cluster status` says");
         return Err(status::with_advice_of(recovery.diagnosis.as_ref(), failure));
