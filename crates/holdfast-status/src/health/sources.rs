@@ -6,7 +6,7 @@ use holdfast_client::types::advice::Advice;
 use holdfast_objects::server::MemberStatus;
 
 use super::recovery::names;
-use super::steps::{Directories, ERASE_NOTHING, KEEP_OLD_COPIES, Step};
+use super::steps::{Awaited, Directories, ERASE_NOTHING, KEEP_OLD_COPIES, Step};
 use super::{ClusterHealth, FindingKind, HealthFinding};
 
 impl ClusterHealth<'_> {
@@ -44,13 +44,16 @@ impl ClusterHealth<'_> {
     pub(super) fn unsalvaged_finding(&self) -> Option<HealthFinding> {
         let unsalvaged = self.reporting().filter(|(_, report)| report.is_unsalvaged);
         let members = Vec::from_iter(unsalvaged.map(|(member, _)| member));
+        // The cluster decides on no record while one of its homes abstains.
+        let is_early = self.members_up().any(|member| self.is_refilling(member));
+        let steps = is_early.then_some(Step::Wait(Awaited::Refill)).into_iter();
         (!members.is_empty()).then(|| HealthFinding {
             kind: FindingKind::Unsalvaged,
             text: format!(
                 "A refill was given up, and the old records of {} are not salvaged yet.",
                 self.places(members.iter().copied())
             ),
-            advice: Advice::first(self.old_copy_salvages(&members)).caution(KEEP_OLD_COPIES),
+            advice: Advice::first(steps.chain(self.old_copy_salvages(&members))).caution(KEEP_OLD_COPIES),
         })
     }
 

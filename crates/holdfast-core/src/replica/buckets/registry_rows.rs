@@ -56,7 +56,7 @@ impl Buckets<'_> {
     }
 
     /// Whether this node's registry rows are damaged, so that it may not know all buckets.
-    pub(in crate::replica) const fn is_registry_damaged(&self) -> bool {
+    pub(crate) const fn is_registry_damaged(&self) -> bool {
         self.state.is_damaged()
     }
 
