@@ -1659,8 +1659,8 @@ class Advice(TypedDict):
 FindingKind: TypeAlias = Literal[
     "data_loss", "chunk_short", "unavailable", "witness_full", "master_key_missing", "certificate_expired", "master_key_file_changed",
     "checksums_differ", "master_key_forgotten", "deletion_refused", "node_unreachable", "node_down", "disk_failed", "disk_stalled",
-    "disk_full", "change_stuck", "second_copy_missing", "refilling", "empty_slots", "clock_off", "clock_jumped", "vault_refused",
-    "vault_sealed", "vault_unreachable", "event_queue_full", "maintenance", "changing", "witness_low", "copies_missing",
+    "disk_full", "change_stuck", "second_copy_missing", "unsalvaged", "refilling", "empty_slots", "clock_off", "clock_jumped",
+    "vault_refused", "vault_sealed", "vault_unreachable", "event_queue_full", "maintenance", "changing", "witness_low", "copies_missing",
     "fragments_missing", "catching_up", "writes_waiting", "strays_stay", "coding_mismatch", "events_waiting", "audit_failing",
     "audit_dropped", "replication_behind", "policy_unenforced", "import_stalled", "import_outdated", "restore_unfinished", "backup_old",
     "past_key_expiring", "disk_low", "disk_size_unknown", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ",
@@ -1692,6 +1692,8 @@ class Diagnosis(TypedDict):
 
 class RecoveryProposal(TypedDict):
     """A step that the cluster can take now"""
+    afterwards: NotRequired[Advice]
+    empties_registry: NotRequired[bool]
     gives_up: bool
     id: str
     risks: list[str]
@@ -1708,6 +1710,7 @@ class Recovery(TypedDict):
 
 class RecoveryRequest(TypedDict):
     """Accepts a recovery proposal"""
+    accept_empty_registry: NotRequired[bool]
     admit: NotRequired[bool]
     give_up: NotRequired[bool]
     id: str

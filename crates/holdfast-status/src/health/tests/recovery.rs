@@ -172,7 +172,7 @@ fn refills_are_given_up_only_when_all_are_stuck() {
     story.proposes(None, "Keep everything running");
     story.report(3).is_refill_stuck = true;
     story.proposes(Some(EndRefill), "`holdfast recover --give-up`");
-    story.member(1).facts.insert(facts()).trust = Trust::Filling;
+    story.view.soundness = Trust::Filling;
     for number in 1..=3 {
         let report = story.report(number);
         (report.is_refill_stuck, report.is_rolled_back) = (true, true);
