@@ -32,7 +32,8 @@ class Nodes:
         (work / "secret").touch(0o600)
         (work / "secret").write_text(os.urandom(32).hex())
         for host, machine in self.machines.items():
-            machine.timing = ["--shutdown-delay-s=0", "--message-life-ms=1000", "--dead-wait-s=1", "--compare-every-s=2"]
+            machine.timing = ["--shutdown-delay-s=0", "--message-life-ms=1000", "--compare-every-s=2"]
+            machine.timing += ["--dead-wait-s=1", "--commit-within-s=15"]
             (work / host / "device").mkdir(parents=True)
 
     def data(self, host):
@@ -152,6 +153,7 @@ def test_the_writes_of_a_restored_majority_return_from_its_old_rows(new_machine,
     nodes.stop("abc")
     nodes.start("abc")
     assert steps_of(nodes.await_advice("`holdfast salvage")["next"], "salvage") == steps_of(ending["next"], "salvage")
+    until(lambda: nodes.a.metrics()["holdfast_dead_bytes"] >= 4 * LARGE_BYTES, PROGRESS_S_MAX)
     until(lambda: any(series.startswith("holdfast_gate_held") and value for series, value in nodes.a.metrics().items()), PROGRESS_S_MAX)
     assert nodes.a.holdfast("cluster", "status", check=False).returncode == 4
     assert nodes.keys("photos") == {"large-old", "deleted-by-two"}
@@ -175,7 +177,8 @@ def test_the_writes_of_a_restored_majority_return_from_its_old_rows(new_machine,
     assert str(copies[1]) in nodes.await_advice("`holdfast salvage")["action"]
     shutil.rmtree(copies[1])
     nodes.await_green()
-    until(lambda: nodes.a.metrics()["holdfast_dead_bytes_freed_total"] > 0, 2 * PROGRESS_S_MAX)
+    # The gate opens again, and the collectors drop the notes of what has returned.
+    until(lambda: nodes.a.metrics()["holdfast_dead_bytes"] == 0, 2 * PROGRESS_S_MAX)
     assert nodes.keys("photos") >= FORKED
 
 
