@@ -11,12 +11,15 @@ from explorer.shapes import SHAPES
 from explorer.story import Interruption, Step, Story
 from explorer.world import NEW_HOSTS
 
-STEP_COUNTS = (2, 2, 3, 3, 3, 4, 4, 5)
-SPARED_SHARE, INTERRUPTED_SHARE = 0.65, 0.3
+STEP_COUNTS = (2, 2, 2, 3, 3, 3, 4, 5)
+SPARED_SHARE, INTERRUPTED_SHARE = 0.8, 0.3
 # An offline salvage ends within the first of these times, and a recovery is waiting by the last.
 INTERRUPT_MS_MIN, INTERRUPT_MS_MAX = 20, 2000
 # After these steps a member has no data of its own, so they spare at least one.
 EMPTYING = {"lose", "wipe", "swap", "drain"}
+# A story tends to end with one of these steps, which take copies away, and to begin with the others.
+TAKING = EMPTYING | {"restore", "copies"}
+OFF_PHASE_FACTOR, FORK_FACTOR = 0.15, 8
 
 
 class Sketch:
@@ -24,24 +27,33 @@ class Sketch:
 
     def __init__(self, shape, draw):
         self.shape, self.draw = shape, draw
-        self.members, self.new_hosts = shape.members(), list(NEW_HOSTS)
+        self.members = shape.members()
         self.stopped, self.emptied, self.saved, self.struck = set(), set(), set(), set()
 
     def candidates(self, verb):
         chosen = {"start": self.stopped, "restore": self.saved, "stop": set(self.members) - self.stopped}.get(verb, self.members)
         return [member for member in self.members if member in chosen and (verb in EMPTYING or member not in self.emptied)]
 
+    def weight(self, verb, is_last):
+        factor = 1 if (verb in TAKING) == is_last else OFF_PHASE_FACTOR
+        if self.saved:
+            # A snapshot harms nothing until it is restored, and most if the other members are away then.
+            factor = {"restore": 99 if is_last else 1, "stop": 1 if self.stopped else FORK_FACTOR, "snapshot": 0}.get(verb, factor)
+        return 0 if verb == "snapshot" and is_last else factor * self.shape.verbs[verb]
+
     def victims(self, verb):
         candidates, draw = self.candidates(verb), self.draw
-        spared = [member for member in candidates if member not in self.struck]
         if verb == "restore" and draw.random() < SPARED_SHARE:
             # These go on without the stopped members, so the history forks.
             return [member for member in candidates if member not in self.stopped]
+        spared = [member for member in candidates if member not in self.struck]
         if self.struck and spared and draw.random() < SPARED_SHARE:
             return spared
-        half = len(self.members) // 2
-        count = draw.choice([1, 1, half or 1, half + 1, half + 1, half + 1, len(self.members)])
-        return sorted(draw.sample(candidates, min(count, len(candidates))))
+        majority = len(self.members) // 2 + 1
+        minority = max(1, len(self.members) - majority)
+        # What a minority suffers unnoticed matters only once the others are gone.
+        counts = [minority] * 4 + [majority] if verb.startswith("rot-") else [minority] + [majority] * 4
+        return sorted(draw.sample(candidates, min(draw.choice([*counts, len(self.members)]), len(candidates))))
 
     def step(self, verb):
         """Returns None if the step is impossible now."""
@@ -51,7 +63,7 @@ class Sketch:
         if verb == "copies":
             return Step(verb, (self.draw.choice("112"),)) if is_whole and len(self.members) > 1 else None
         if verb == "grow":
-            added = self.new_hosts[: 2 if len(self.members) == 1 else 1]
+            added = NEW_HOSTS[: 2 if len(self.members) == 1 else 1]
             if not is_whole or len(self.members) > len(self.shape.members()):
                 return None
             self.members += added
@@ -70,7 +82,7 @@ class Sketch:
             self.members = [member for member in self.members if member not in victims]
             self.stopped -= victims
         self.emptied |= victims if verb in EMPTYING and verb != "drain" else set()
-        self.saved |= victims if verb == "snapshot" else set()
+        self.saved = {"snapshot": victims, "restore": set()}.get(verb, self.saved)
         self.stopped = {"stop": self.stopped | victims, "start": self.stopped - victims}.get(verb, self.stopped)
 
 
@@ -81,11 +93,8 @@ def story_of(seed, shape_name=None):
     shape, count, steps = SHAPES[shape_name], draw.choice(STEP_COUNTS), []
     sketch = Sketch(shape, draw)
     while len(steps) < count:
-        [verb] = draw.choices(list(shape.verbs), list(shape.verbs.values()))
-        steps += filter(None, [sketch.step(verb) if verb != "snapshot" or len(steps) + 1 < count else None])
-        # A snapshot harms nothing until it is restored.
-        if len(steps) + 1 == count and sketch.saved and all(step.verb != "restore" for step in steps):
-            steps += filter(None, [sketch.step("restore")])
+        [verb] = draw.choices(list(shape.verbs), [sketch.weight(verb, len(steps) + 1 == count) for verb in shape.verbs])
+        steps += filter(None, [sketch.step(verb)])
     after_ms = round(INTERRUPT_MS_MIN * (INTERRUPT_MS_MAX / INTERRUPT_MS_MIN) ** draw.random())
     interruption = Interruption(draw.choice([1, 1, 2, 3]), after_ms) if draw.random() < INTERRUPTED_SHARE else None
     return Story(shape_name, seed, tuple(steps), interruption)

@@ -26,8 +26,7 @@ def stop(run, step):
 
 
 def start(run, step):
-    for member in run.world.stopped.intersection(step.words):
-        run.world.bring_back(member)
+    run.world.bring_back(run.world.stopped.intersection(step.words))
 
 
 def lose(run, step):

@@ -33,7 +33,7 @@ def bring_back(run, step):
     world, named = run.world, members_in(run.world, step)
     if named and all(member in world.gone or host_of(member) in world.ended() for member in named):
         return None
-    return lambda: [world.bring_back(member) for member in sorted(world.stopped) if not named or member in named]
+    return lambda: world.bring_back(world.stopped.intersection(named or world.stopped))
 
 
 def mount_disk(run, step):
@@ -45,7 +45,7 @@ def mount_empty_disk(run, step):
     world = run.world
     members = members_in(world, step) or [member for member in world.gone if world.is_disk(member)]
     members = [member for member in members if world.is_disk(member) or member not in world.gone]
-    return (lambda: [world.mount_empty_disk(member) for member in members]) if members else None
+    return (lambda: world.mount_empty_disks(members)) if members else None
 
 
 def add_machine(run, step):

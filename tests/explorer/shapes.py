@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from explorer.world import World
 
 # How often each step is drawn where it is possible. `faults.py` carries them out.
-DISK_FAULTS = {"snapshot": 9, "restore": 4, "rot-record": 1, "rot-body": 5, "rot-piece": 2, "flip-journal": 3, "zero-journal": 2}
-MEMBER_FAULTS = {"stop": 8, "start": 2, "lose": 5, "wipe": 4, "swap": 1}
+DISK_FAULTS = {"snapshot": 6, "restore": 4, "rot-record": 1, "rot-body": 7, "rot-piece": 2, "flip-journal": 4, "zero-journal": 2}
+MEMBER_FAULTS = {"stop": 4, "start": 3, "lose": 5, "wipe": 4, "swap": 1}
 CHANGES = {"grow": 1, "drain": 5, "copies": 1}
 
 
@@ -30,7 +30,7 @@ class Shape:
 
 
 SHAPES = {
-    "one-node": Shape("a", weight=3, verbs=DISK_FAULTS | MEMBER_FAULTS | CHANGES | {"grow": 3, "snapshot": 3}),
+    "one-node": Shape("a", weight=2, verbs=DISK_FAULTS | MEMBER_FAULTS | CHANGES | {"grow": 3, "snapshot": 3}),
     # A code of 4+2 needs all six disks, so none can be drained.
     "six-disks": Shape("a", 6, weight=2, verbs=DISK_FAULTS | MEMBER_FAULTS | {"grow": 1}),
     "three-nodes": Shape("abc", weight=10),

@@ -157,12 +157,16 @@ class World:
         self.take_out(member, self.work / f"unplugged-{member}" if self.is_disk(member) else self.paths[member])
         self.stopped.add(member)
 
-    def bring_back(self, member):
-        if not self.is_disk(member):
-            return self.launch(member)
-        self.paths[member].unlink()
-        self.place(member).rename(self.paths[member])
-        self.stopped.remove(member)
+    def bring_back(self, members):
+        # A running launcher would try a disk's path again only after a minute.
+        with self.switched_off(list(filter(self.is_disk, members))):
+            for member in sorted(members):
+                if self.is_disk(member):
+                    self.paths[member].unlink()
+                    self.place(member).rename(self.paths[member])
+                    self.stopped.remove(member)
+                else:
+                    self.launch(member)
 
     def shelve(self, member):
         """The member never runs again, but its disk can be read."""
@@ -171,12 +175,14 @@ class World:
         self.stopped.discard(member)
         self.gone.add(member)
 
-    def mount_empty_disk(self, member):
-        if member not in self.gone:
-            self.shelve(member)
-        self.paths[member].unlink(missing_ok=True)
-        self.paths[member].mkdir()
-        self.gone.remove(member)
+    def mount_empty_disks(self, members):
+        with self.switched_off(members):
+            for member in members:
+                if member not in self.gone:
+                    self.shelve(member)
+                self.paths[member].unlink(missing_ok=True)
+                self.paths[member].mkdir()
+                self.gone.remove(member)
 
     def new_path(self, name):
         return self.work / f"{name}.{next(self.numbers)}"

@@ -1,5 +1,5 @@
 //! The project's own commands: `cargo xtask ci`, `soak`, `tidy`, `sim`, `pytest`, `clients`,
-//! `console`, `apps`, `faults`, `gauntlet`, `upgrade`, `containers`, `program`, `image`, `deb`, `release`, `bench`, `book`, `setup`.
+//! `console`, `apps`, `faults`, `gauntlet`, `explore`, `upgrade`, `containers`, `program`, `image`, `deb`, `release`, `bench`, `book`, `setup`.
 //!
 //! Why a program and not shell scripts: it runs wherever the project builds, its rules are tested
 //! like other code, and a checkout on a laptop runs exactly what the build server runs. It depends
@@ -37,6 +37,7 @@ mod arm64;
 mod bench;
 mod book;
 mod containers;
+mod explorer;
 mod faults;
 mod gauntlet;
 mod kubernetes;
@@ -78,6 +79,8 @@ usage: cargo xtask COMMAND
                                             all features, faults and an upgrade at once, judged by an oracle; needs Linux and root
   gauntlet --recipes [--seed S] [--runs N] [--nodes 1|3|5] [--only STORY,...] [--binary FILE]
                                             the manual's recipes in random order, judged by a model of all bytes
+  explore [--seeds FIRST-LAST | --story LINE] [--shape NAME] [--jobs N] [--shrink] [--binary FILE]
+                                            sequences of faults on real processes, and an operator who follows the advice
   arm64                                     builds for arm64, and tests vector code, formats and name resolution, by qemu if need be
   upgrade [--from FILE] [--binary FILE]     upgrades a cluster of the last release, or of FILE: under load, or stopped if it is before 0.3.0
   program [--bench FILE]                    the program that is shipped, in target/program: static, and optimised by a profile
@@ -120,6 +123,7 @@ fn main() -> ExitCode {
         "arm64" => arm64::run(),
         "upgrade" => upgrade::run(rest),
         "faults" => faults::run(rest),
+        "explore" => explorer::run(rest),
         "gauntlet" => gauntlet::run(rest),
         "program" => program::run(rest),
         "image" => image::run(rest),

@@ -12,8 +12,8 @@ use crate::process::{self, cargo};
 use crate::sequence::Sequence;
 use crate::step::{Outcome, Step, StepFailure};
 use crate::{
-    apps, arm64, book, containers, faults, gauntlet, kubernetes, program, pytest, release, rust_tests, setup, sim,
-    sim_jobs, skipped, system_files, upgrade,
+    apps, arm64, book, containers, explorer, faults, gauntlet, kubernetes, program, pytest, release, rust_tests, setup,
+    sim, sim_jobs, skipped, system_files, upgrade,
 };
 use std::ffi::OsStr;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -125,6 +125,12 @@ const SOAK: Sequence = Sequence {
             proves: "the same for six disks with 4+2, which also heal",
             is_beside: false,
             run: || damage_matrix("six-disks"),
+        },
+        Step {
+            name: "explorer",
+            proves: "after 300 new sequences of faults, an operator who follows the advice loses nothing unawares",
+            is_beside: false,
+            run: || explorer::soak(300, unused_seed()),
         },
         Step {
             name: "tests/faults",

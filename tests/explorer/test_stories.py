@@ -1,0 +1,31 @@
+"""The shortest forms of sequences that have cost data. Each comment says what release 0.5.0 did."""
+
+import pytest
+from fixtures.cluster import reserved_ports
+
+from explorer.run import Run, Stage
+from explorer.story import parse
+
+SOAK = pytest.mark.soak
+STORIES = [
+    # The drain dropped the two intact copies of small objects, and said that all data had moved.
+    "three-nodes 7: rot-body a; drain b c",
+    # Giving up left no bucket, and the status was green.
+    "three-nodes 19: flip-journal b c; wipe a",
+    # The salvage left small bodies damaged, and said that none was lost.
+    pytest.param("three-nodes 37: rot-body c; lose a b", marks=SOAK),
+    # Giving up dropped what two restored members had acknowledged, and nothing named the rows that still had it.
+    pytest.param("three-nodes 189: snapshot a b; stop c; restore a b", marks=SOAK),
+    # This one has always held. It guards the salvage of a single node, with an interruption.
+    "one-node 3: zero-journal a; interrupt 1 30",
+]
+
+
+@pytest.mark.parametrize("line", STORIES)
+def test_the_operator_loses_nothing_unawares(binary, work, line):
+    with reserved_ports() as port_base:
+        run = Run(Stage(binary, work, port_base), parse(line))
+        try:
+            run.play()
+        finally:
+            print(*run.lines, sep="\n")
