@@ -3,6 +3,7 @@
 Advice that has only a sentence is read by the patterns of `damage/advice.py`. Runs count that, because a program cannot follow it.
 """
 
+import re
 import shlex
 from typing import NamedTuple
 
@@ -99,4 +100,6 @@ def of_outcome(done):
     next_steps = done.failure.get("next") or done.last.get("next")
     if not (next_steps or done.failure):
         return None
-    return advice_of(" ".join(word for word in done.arguments if "/" not in word), next_steps, done.failure.get("advice", ""))
+    # In the sentence of a command, these only refer to the status, or to the command itself.
+    sentence = re.sub(r"`holdfast (recover|salvage)`", "", done.failure.get("advice", ""))
+    return advice_of(" ".join(word for word in done.arguments if "/" not in word), next_steps, sentence)

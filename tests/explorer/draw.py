@@ -17,8 +17,9 @@ SPARED_SHARE, INTERRUPTED_SHARE = 0.8, 0.3
 INTERRUPT_MS_MIN, INTERRUPT_MS_MAX = 20, 2000
 # After these steps a member has no data of its own, so they spare at least one.
 EMPTYING = {"lose", "wipe", "swap", "drain"}
-# A story tends to end with one of these steps, which take copies away, and to begin with the others.
-TAKING = EMPTYING | {"restore", "copies"}
+# A story tends to begin with steps that leave the cluster serving, and to end with one that takes members or copies away.
+EARLY = {"snapshot", "stop", "start", "grow", "rot-record", "rot-body", "rot-piece"}
+LATE = {"lose", "drain", "copies", "restore", "swap"}
 OFF_PHASE_FACTOR, FORK_FACTOR = 0.15, 8
 
 
@@ -35,7 +36,7 @@ class Sketch:
         return [member for member in self.members if member in chosen and (verb in EMPTYING or member not in self.emptied)]
 
     def weight(self, verb, is_last):
-        factor = 1 if (verb in TAKING) == is_last else OFF_PHASE_FACTOR
+        factor = OFF_PHASE_FACTOR if verb in (EARLY if is_last else LATE) else 1
         if self.saved:
             # A snapshot harms nothing until it is restored, and most if the other members are away then.
             factor = {"restore": 99 if is_last else 1, "stop": 1 if self.stopped else FORK_FACTOR, "snapshot": 0}.get(verb, factor)
@@ -51,8 +52,8 @@ class Sketch:
             return spared
         majority = len(self.members) // 2 + 1
         minority = max(1, len(self.members) - majority)
-        # What a minority suffers unnoticed matters only once the others are gone.
-        counts = [minority] * 4 + [majority] if verb.startswith("rot-") else [minority] + [majority] * 4
+        # These steps strike a minority, so that the next one can strike the majority that has the last copies.
+        counts = [minority] * 4 + [majority] if verb.startswith(("rot-", "wipe")) else [minority] + [majority] * 4
         return sorted(draw.sample(candidates, min(draw.choice([*counts, len(self.members)]), len(candidates))))
 
     def step(self, verb):

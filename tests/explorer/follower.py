@@ -11,10 +11,10 @@ from collections import Counter
 from explorer import advice as reading
 from explorer.hands import HANDS, hosts_in
 from explorer.oracle import CIRCLE, REFUSED, Violation
-from explorer.shell import failure_in
+from explorer.shell import UNCHANGED, failure_in
 from explorer.world import waited
 
-GREEN, RESTORE = "green", "restore"
+GREEN, RESTORE, RESTORE_CLUSTER = "green", "restore objects", "restore the cluster"
 RESTORING = {"restore_objects", "delete_objects", "restore_cluster"}
 # These steps change nothing for good, so they are worth repeating after any other.
 REPEATABLE = {"salvage", "repair", "list_lost", "wait", "check_disk", "bring_back", "create_bucket", "enable_versioning"}
@@ -38,6 +38,8 @@ class Follower:
         self.attempts, self.way_count, self.taken = Counter(), 0, []
         # The advice of the status or of a refusal when the present way began.
         self.seen = None
+        # The commands for which the operator has stopped waiting.
+        self.endless = []
         # The steps that wait for a green status, and the machines whose refusal has no way left.
         self.when_green, self.abandoned = [], {}
 
@@ -93,7 +95,11 @@ class Follower:
         """Returns the outcome, or None if the command was refused because the cluster has moved on."""
         for _ in range(ATTEMPTS_MAX + 1):
             done = self.run.shell.run(words)
-            if not done.failure or VERDICT_FIELDS & done.last.keys() or done.failure["state"] != "nothing was changed":
+            if done.code is None:
+                self.endless.append(str(done))
+                if len(self.endless) == ATTEMPTS_MAX:
+                    raise Violation(CIRCLE, f"these commands do not end: {', '.join(self.endless)}")
+            if not done.failure or VERDICT_FIELDS & done.last.keys() or done.failure["state"] != UNCHANGED:
                 self.run.hear(step.kind, done)
                 return done
             if self.changes(self.seen, 2 * STEADY_S):
@@ -176,7 +182,11 @@ class Follower:
             elif advice.kinds() & RESTORING:
                 if not self.changes(advice, 2 * STEADY_S):
                     self.log(f"{advice}\n    has no backup")
-                    return RESTORE if "restore_cluster" not in advice.kinds() else "restore_cluster"
+                    if "restore_cluster" in advice.kinds():
+                        return RESTORE_CLUSTER
+                    # These steps concern the objects that a repair lists.
+                    self.run.hear("repair", self.run.shell.run(["repair"]))
+                    return RESTORE
             elif not self.changes(advice, 2 * EFFECT_S):
                 if not (ways := [way for way in self.open_ways(advice, ATTEMPTS_MAX) if any(step.command for step in way)]):
                     raise Violation(CIRCLE, f"the advice stays, and has no way left: {advice}, after {'; '.join(self.taken[-6:])}")

@@ -63,6 +63,9 @@ class Shell:
             except subprocess.TimeoutExpired:
                 process.kill()
                 said, complained = process.communicate()
+            finally:
+                # Otherwise a run that is ended would wait for a command that never ends.
+                process.kill()
         self.log(f"{'interrupted' if code is None else f'exit code {code}'}\n{said}{complained}".strip())
         failure = failure_in(complained) or ({"error": complained, "advice": "", "state": UNCHANGED} if code == 2 else {})
         self.outcomes.append(Outcome(arguments, code, json_lines(said), failure))

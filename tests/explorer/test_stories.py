@@ -11,7 +11,7 @@ STORIES = [
     # The drain dropped the two intact copies of small objects, and said that all data had moved.
     "three-nodes 7: rot-body a; drain b c",
     # Giving up left no bucket, and the status was green.
-    "three-nodes 19: flip-journal b c; wipe a",
+    "three-nodes 19: wipe a; flip-journal b c",
     # The salvage left small bodies damaged, and said that none was lost.
     pytest.param("three-nodes 37: rot-body c; lose a b", marks=SOAK),
     # Giving up dropped what two restored members had acknowledged, and nothing named the rows that still had it.

@@ -167,6 +167,7 @@ class World:
                     self.stopped.remove(member)
                 else:
                     self.launch(member)
+        self.wait_until_ready()
 
     def shelve(self, member):
         """The member never runs again, but its disk can be read."""
@@ -183,6 +184,7 @@ class World:
                 self.paths[member].unlink(missing_ok=True)
                 self.paths[member].mkdir()
                 self.gone.remove(member)
+        self.wait_until_ready()
 
     def new_path(self, name):
         return self.work / f"{name}.{next(self.numbers)}"
