@@ -14,6 +14,7 @@ from fixtures.comparison import inventory, read
 from fixtures.contents import MIB
 from fixtures.pieces import pieces_in
 from fixtures.rack import Shape
+from fixtures.small_disk import small_disk
 from fixtures.witness import disks, founded
 from test_salvage_old_disks import rack_of, remove_by_force, salvage
 
@@ -157,7 +158,8 @@ def test_an_earlier_object_replaces_a_lost_one_only_with_its_own_consent(new_mac
     The earlier bytes were intact on both servers, but the salvage said only "still lost"."""
     machines = [new_machine(host) for host in "abw"]
     *servers, witness = machines
-    with founded(machines, work, 1) as launch:
+    # The founding waits for a status without warnings, which a crowded file system would prevent.
+    with small_disk(work / "disks", 2048 * MIB) as home, founded(machines, home, 1) as launch:
         s3 = witness.s3()
         s3.create_bucket(Bucket="files")
         contents.put(s3, "files", "small")
@@ -174,7 +176,7 @@ def test_an_earlier_object_replaces_a_lost_one_only_with_its_own_consent(new_mac
             for server in servers:
                 server.power_off()
             for server in servers:
-                change(*disks(work, server, 1), work / f"{server.host}-snapshot")
+                change(*disks(home, server, 1), work / f"{server.host}-snapshot")
                 launch(server)
 
         def put_back(disk, snapshot):
@@ -203,6 +205,39 @@ def test_an_earlier_object_replaces_a_lost_one_only_with_its_own_consent(new_mac
         code, summary, findings = salvage(a, *accept[2:])
         assert (code, findings) == (0, {"reverted": overwritten}), summary
         assert dateless() == earlier and lost(a) == set()
+
+
+@pytest.mark.soak
+def test_each_way_out_of_a_rotten_small_object_clears_the_status(new_machine, work):
+    rack = rack_of(Shape(1, 1, ""), new_machine, work)
+    (machine, [disk]), s3 = *rack.paths.items(), rack.first.s3()
+    s3.create_bucket(Bucket="plain")
+    s3.put_object(Bucket="plain", Key="reverted", Body=b"earlier")
+    machine.stop()
+    copies = [work / "copy-1", work / "copy-2"]
+    for copy in copies:
+        files.copy_tree(disk, copy)
+    machine.start([disk])
+    bodies = {key: random.randbytes(5_000) for key in ("reverted", "restored", "deleted")}
+    for key, body in bodies.items():
+        s3.put_object(Bucket="plain", Key=key, Body=body)
+    flush(rack)
+    machine.stop()
+    for body in bodies.values():
+        rot(disk, BODIES, body[2_000:2_032])
+    machine.start([disk])
+    assert repair(machine)[0] == 1 and lost(machine) == {f"plain/{key}" for key in bodies}
+
+    s3 = machine.s3()
+    s3.delete_object(Bucket="plain", Key="deleted")
+    (work / "backup").mkdir()
+    (work / "backup/restored").write_bytes(bodies["restored"])
+    machine.holdfast("sync", "backup", "hf://plain")
+    code, summary, findings = salvage(machine, *copies, "--accept-earlier")
+    assert (code, findings) == (0, {"reverted": {"plain/reverted"}}), summary
+    assert (read(s3, "plain", "reverted"), read(s3, "plain", "restored")) == (b"earlier", bodies["restored"])
+    machine.wait_for(lambda: machine.holdfast("cluster", "status", check=False).returncode, lambda code: code == 0)
+    assert not steps(salvage(machine, *copies)[1], "erase"), "a copy of a present member cannot be told from that member"
 
 
 @pytest.mark.cluster(nodes=1)

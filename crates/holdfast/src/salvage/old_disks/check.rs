@@ -39,8 +39,24 @@ impl CheckedCluster {
             found.unlisted_buckets.extend(page.unlisted_bucket);
             next = page.next;
         }
+        found.add_marked(cluster).await;
         report.end_stage();
         Ok(found)
+    }
+
+    /// Adds the objects that only a repair has found lost, because no listing shows them. If their list cannot be read,
+    /// members are missing, and the status then keeps the old disks from being erased.
+    async fn add_marked(&mut self, cluster: &TargetCluster) {
+        let known = BTreeSet::from_iter(self.lost.iter().chain(&self.unavailable).cloned());
+        let mut next = Some(String::new());
+        while let Some(after) = next
+            && let Ok(page) = cluster.rest.lost_objects(&after).await
+        {
+            let page = page.into_typed();
+            self.lost
+                .extend(page.objects.into_iter().filter(|object| !known.contains(object)));
+            next = page.next;
+        }
     }
 
     /// The keys of the lost objects, in whichever bucket.

@@ -206,6 +206,7 @@ pub fn summarize(members: &[RepairingNode], context: &RepairContext) -> RepairSu
     let [checked, unchecked, lost] = check.map_or([0; 3], |check| [check.checked, check.unchecked, check.lost]);
     let lost_keys: Vec<String> = check.iter().flat_map(|check| &check.lost_keys).map(path_of).collect();
     let mut skipped = skipped_sentences(members);
+    let is_all_compared = skipped.is_empty();
     if unchecked > 0 {
         skipped.push(format!(
             "{unchecked} objects or buckets could not be checked for lost data"
@@ -257,7 +258,7 @@ pub fn summarize(members: &[RepairingNode], context: &RepairContext) -> RepairSu
         Some(Failure::advising(&sentence, advice_on_losses()).changes(Changes::Partial(state)))
     } else {
         // A missing master key leaves objects unchecked, and its own failure says more about that.
-        let key_failure = context.key_failure.clone().filter(|_| unhealed == 0);
+        let key_failure = context.key_failure.clone().filter(|_| unhealed == 0 && is_all_compared);
         key_failure.or_else(|| failure_of(&sentence, unhealed > 0, !skipped.is_empty(), context))
     };
     let total = json!({
