@@ -232,7 +232,8 @@ def test_each_way_out_of_a_rotten_small_object_clears_the_status(new_machine, wo
     s3.delete_object(Bucket="plain", Key="deleted")
     (work / "backup").mkdir()
     (work / "backup/restored").write_bytes(bodies["restored"])
-    machine.holdfast("sync", "backup", "hf://plain")
+    assert machine.holdfast("sync", "backup", "hf://plain", check=False).returncode == 1, "it must not pass for equal"
+    machine.holdfast("cp", "backup/restored", "hf://plain/restored")
     code, summary, findings = salvage(machine, *copies, "--accept-earlier")
     assert (code, findings) == (0, {"reverted": {"plain/reverted"}}), summary
     assert (read(s3, "plain", "reverted"), read(s3, "plain", "restored")) == (b"earlier", bodies["restored"])

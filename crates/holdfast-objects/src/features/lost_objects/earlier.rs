@@ -3,7 +3,8 @@
 //! The bytes are copied as they are stored, into new chunks. The old chunks belong to a replaced body, so garbage
 //! collection may already have decided to remove them (rule D10).
 //!
-//! **Weak**: the lost object's record is gone afterwards, so no later salvage can bring that object back.
+//! **Weak**: the lost object's record is gone afterwards, so no later salvage can bring that object back. If its
+//! small body is lost, the write cannot be conditional, and may hide a client's write of the same moment as a sibling.
 
 use bytes::Bytes;
 use holdfast_core::salvage::earlier_object;
@@ -19,7 +20,7 @@ use holdfast_core::wire::salvage::{RecordOffer, SalvageOutcome};
 use holdfast_node::cluster::{BodyReader, ChunkedWriter};
 use tracing::warn;
 
-use super::check::{WITHOUT_KEY, get_of};
+use super::check::{WITHOUT_BODY, WITHOUT_KEY, get_of};
 use super::walk::is_of_clients;
 use super::{LostKey, LostObjects};
 use crate::attributes::Attributes;
@@ -55,7 +56,7 @@ impl LostObjects {
             bodies: WantedBodies::None,
             ..get_of(bucket, &object)
         };
-        let current = self.client.get(head).await?.record;
+        let current = self.client.get(head.clone()).await?.record;
         let earlier = earlier_object(&bucket.settings, &current, &offer.copy.record);
         let (Some(lost), Some(earlier)) = (current.visible(), earlier) else {
             return Ok(SalvageOutcome::Unneeded);
@@ -65,6 +66,11 @@ impl LostObjects {
             .find_loss(bucket, &object, self.suspect_span(&object).await)
             .await?;
         if loss.is_none_or(|span| span == WITHOUT_KEY) || self.keyring.has_lost_key(&earlier.content.headers).await? {
+            return Ok(SalvageOutcome::Unneeded);
+        }
+        // A round reads the key's small bodies, so it fails without them. A strict bucket has no other way to write.
+        let has_rounds = loss != Some(WITHOUT_BODY);
+        if bucket.settings.strict && !has_rounds {
             return Ok(SalvageOutcome::Unneeded);
         }
         if offer.is_preview {
@@ -83,14 +89,17 @@ impl LostObjects {
             modified_s: Some(lost.modified_ms() / 1_000),
             ..WriteCondition::matching(lost.content.etag.clone())
         };
+        if !has_rounds && self.client.get(head).await?.record != current {
+            return Ok(SalvageOutcome::Unneeded);
+        }
         let put = Put {
             settings: bucket.settings,
             key,
-            context: None,
+            context: (!has_rounds).then(|| current.context().clone()),
             value,
             w: None,
             wait_all: false,
-            condition: Some(Box::new(condition)),
+            condition: has_rounds.then(|| Box::new(condition)),
         };
         match self.client.put(request_id::random(), put).await {
             Ok(_) => Ok(SalvageOutcome::StoredRecord),
