@@ -7,6 +7,7 @@ Following ends when the status is green, or when only a restore from a backup is
 import re
 import time
 from collections import Counter
+from pathlib import Path
 
 from explorer import advice as reading
 from explorer.hands import HANDS, hosts_in
@@ -32,16 +33,20 @@ VERDICT_FIELDS = {"damage", "unhealed", "members"}
 SILENCE = reading.Advice("no machine answers", ((reading.AdviceStep("bring_back"),),))
 
 
+def is_repeatable(way):
+    return all(step.kind in REPEATABLE for step in way)
+
+
 class Follower:
     def __init__(self, run):
         self.run, self.world, self.log = run, run.world, run.log
-        self.attempts, self.way_count, self.taken = Counter(), 0, []
+        self.attempts, self.taken = Counter(), []
         # The advice of the status or of a refusal when the present way began.
         self.seen = None
         # The commands for which the operator has stopped waiting.
         self.endless = []
-        # The steps that wait for a green status, and the machines whose refusal has no way left.
-        self.when_green, self.abandoned = [], {}
+        # The ways that wait until the status has no more to do, and the machines whose refusal has no way left.
+        self.deferred, self.abandoned = {}, {}
 
     def refusal(self):
         for host in self.world.ended():
@@ -88,8 +93,14 @@ class Follower:
         return step.kind == "wait" or (step.kind not in RESTORING and bool(step.command and self.commands(step)))
 
     def open_ways(self, advice, attempts_max=1):
-        ways = [tuple(step._replace(members=step.members or tuple(advice.host)) for step in way) for way in advice.ways]
-        return [way for way in ways if self.attempts[advice.source, way] < attempts_max and all(map(self.can_do, way))]
+        found = []
+        for way in advice.ways:
+            way = tuple(step._replace(members=step.members or tuple(advice.host)) for step in way)
+            # Of several sources to salvage, the operator offers those that exist.
+            if any(step.kind == "salvage" and self.can_do(step) for step in way):
+                way = tuple(step for step in way if step.kind != "salvage" or self.can_do(step))
+            found += [way] * (self.attempts[advice.source, way] < attempts_max and all(map(self.can_do, way)))
+        return found
 
     def run_command(self, advice, step, words):
         """Returns the outcome, or None if the command was refused because the cluster has moved on."""
@@ -106,41 +117,32 @@ class Follower:
                 return None
         raise Violation(REFUSED, f"{done} is refused with {done.failure['error']!r}, but this was the advice: {advice}")
 
-    def wait(self, advice, way, is_last_way):
-        """Returns whether the way goes on."""
-        if advice is not self.seen:
-            waited(lambda: not (now := self.current()) or "wait" not in now.kinds(), PATIENCE_S)
-            return True
-        return not self.changes(advice, PATIENCE_S if is_last_way and len(way) == 1 else 2 * EFFECT_S)
-
-    def take(self, advice, way, is_last_way):
-        self.way_count += 1
-        if self.way_count > WAYS_MAX:
+    def note_way(self, advice, way):
+        self.taken.append(", ".join(step.kind for step in way))
+        if len(self.taken) > WAYS_MAX:
             raise Violation(CIRCLE, f"the advice has no end: {'; '.join(self.taken[-8:])}")
         self.log(f"{advice}\n    takes: {', '.join(map(str, way))}")
-        self.taken.append(", ".join(step.kind for step in way))
         self.run.counts[f"advice without next: {advice.source}"] |= advice.is_prose
-        kinds, outcomes = {step.kind for step in way}, []
-        if kinds - REPEATABLE:
-            self.attempts = Counter({key: count for key, count in self.attempts.items() if {step.kind for step in key[1]} - REPEATABLE})
+        if not is_repeatable(way):
+            self.attempts = Counter({key: count for key, count in self.attempts.items() if not is_repeatable(key[1])})
+
+    def take(self, advice, way, patience_s=None):
+        """`patience_s` is for a wait that the status asks for. A command that asks for one means the status's advice."""
+        self.note_way(advice, way)
+        outcomes = []
         for place, step in enumerate(way):
-            if step.kind == "wait" and "erase" in kinds:
-                self.when_green += way[place + 1 :]
+            if step.kind == "wait" and patience_s is None:
+                self.deferred[way[place + 1 :]] = advice
                 break
-            if step.kind == "wait":
-                if not self.wait(advice, way, is_last_way):
-                    return
-            elif hand := self.hand(step):
+            if step.kind == "wait" and self.changes(advice, patience_s):
+                return
+            if hand := self.hand(step):
                 (hand(self.run, step) or list)()
-            else:
+            elif step.command:
                 outcomes += [self.run_command(advice, step, words) for words in self.commands(step)]
                 if None in outcomes:
                     break
         self.attempts[advice.source, way] += 1
-        if advice.host and not self.world.runs(advice.host) and "start" not in kinds:
-            # Whoever has mended a server that is down starts it again.
-            self.world.launch(advice.host)
-            self.world.wait_until_ready()
         for done in filter(None, outcomes):
             self.follow_outcome(done)
 
@@ -149,45 +151,70 @@ class Follower:
         # A recovery that has nothing to propose only prints the status.
         if advice and "members" not in done.last and (ways := self.open_ways(advice)):
             self.seen = self.current()
-            self.take(advice, ways[0], is_last_way=False)
+            self.take(advice, ways[0])
         elif not advice and done.code == 0 and "pieces" in done.last and not done.last["records"]["withheld"]:
             # Without `next`, the manual's table of exit codes applies.
-            self.when_green.append(reading.AdviceStep("erase", paths=tuple(word for word in done.arguments if "/" in word)))
+            erase = reading.AdviceStep("erase", paths=tuple(word for word in done.arguments if "/" in word))
+            self.deferred[erase,] = reading.Advice("the manual", ((erase,),))
 
-    def tidy_up(self):
+    def takes_deferred(self, is_green):
+        """Takes the oldest way that has waited for the status, and returns whether there was one."""
+        while self.deferred:
+            advice = self.deferred.pop(way := next(iter(self.deferred)))
+            has_sources = all(Path(path).exists() for step in way for path in step.paths)
+            if way and has_sources and not self.attempts[advice.source, way] and (is_green or all(step.kind != "erase" for step in way)):
+                self.take(advice, way)
+                return True
+        return False
+
+    def erase_old_copies(self):
         """The manual lets an operator remove the rows that were set aside once the status is green."""
-        for step in self.when_green:
-            if (hand := self.hand(step)) and (action := hand(self.run, step)):
-                action()
-        self.when_green.clear()
         for member in self.world.present():
             for path in sorted(self.world.place(member).glob("store/old-copy-*")):
                 self.world.erase(path)
 
+    def follow_refusal(self, advice):
+        launcher = self.world.machines[advice.host].launcher
+        if not (ways := self.open_ways(advice)):
+            self.abandoned[advice.host] = (launcher, advice)
+            return
+        self.take(advice, ways[0])
+        if self.world.machines[advice.host].launcher is launcher:
+            # Whoever has mended a server that is down starts it again.
+            self.world.launch(advice.host)
+            self.world.wait_until_ready()
+
+    def ending(self, advice):
+        """How following ends at advice that has only a restore left, or None if it goes on."""
+        if self.takes_deferred(is_green=False) or self.changes(advice, 2 * STEADY_S):
+            return None
+        self.log(f"{advice}\n    has no backup")
+        if "restore_cluster" in advice.kinds():
+            return RESTORE_CLUSTER
+        # These steps concern the objects that a repair lists.
+        self.run.hear("repair", self.run.shell.run(["repair"]))
+        return RESTORE
+
     def follow(self):
         while True:
             advice = self.seen = self.current()
-            if not (advice and advice.host) and self.changes(advice, STEADY_S):
+            if advice and advice.host and advice == self.refusal():
+                self.follow_refusal(advice)
+            elif self.changes(advice, STEADY_S):
                 continue
-            if advice is None:
-                self.tidy_up()
-                return GREEN
-            if ways := self.open_ways(advice):
-                began = time.monotonic()
-                self.take(advice, ways[0], is_last_way=len(ways) == 1)
-                if not {step.kind for step in ways[0]} <= {"salvage", "repair", "list_lost"} and not advice.host:
+            elif advice is None:
+                if not self.takes_deferred(is_green=True):
+                    self.erase_old_copies()
+                    return GREEN
+            elif ways := self.open_ways(advice):
+                began, is_all_there_is = time.monotonic(), len(ways) == len(ways[0]) == 1
+                self.take(advice, ways[0], PATIENCE_S if is_all_there_is else 2 * EFFECT_S)
+                if not {step.kind for step in ways[0]} <= {"salvage", "repair", "list_lost"}:
                     self.changes(advice, EFFECT_S - (time.monotonic() - began))
-            elif advice.host and self.abandoned.get(advice.host, (None,))[0] is not self.world.machines[advice.host].launcher:
-                self.abandoned[advice.host] = (self.world.machines[advice.host].launcher, advice)
             elif advice.kinds() & RESTORING:
-                if not self.changes(advice, 2 * STEADY_S):
-                    self.log(f"{advice}\n    has no backup")
-                    if "restore_cluster" in advice.kinds():
-                        return RESTORE_CLUSTER
-                    # These steps concern the objects that a repair lists.
-                    self.run.hear("repair", self.run.shell.run(["repair"]))
-                    return RESTORE
+                if ending := self.ending(advice):
+                    return ending
             elif not self.changes(advice, 2 * EFFECT_S):
                 if not (ways := [way for way in self.open_ways(advice, ATTEMPTS_MAX) if any(step.command for step in way)]):
                     raise Violation(CIRCLE, f"the advice stays, and has no way left: {advice}, after {'; '.join(self.taken[-6:])}")
-                self.take(advice, ways[-1], is_last_way=True)
+                self.take(advice, ways[-1], EFFECT_S)

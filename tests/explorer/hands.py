@@ -31,7 +31,8 @@ def nothing(*_):
 def bring_back(run, step):
     """A member that has just been started needs only time."""
     world, named = run.world, members_in(run.world, step)
-    if named and all(member in world.gone or host_of(member) in world.ended() for member in named):
+    missing = named or world.stopped | world.gone
+    if missing and all(member in world.gone or host_of(member) in world.ended() for member in missing):
         return None
     return lambda: world.bring_back(world.stopped.intersection(named or world.stopped))
 

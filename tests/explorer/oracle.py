@@ -14,6 +14,8 @@ UNNAMED, FALSE_VERDICT, CIRCLE, REFUSED, ERASED = "unnamed loss", "false verdict
 DESTROYED = "limit: every copy was destroyed, and the operator has agreed to losses"
 UNRECOGNISED = "limit: an old disk that nobody can recognise"
 REGISTRY = "limit: rows of the registry never return"
+# These fields of the commands' output name objects and buckets that are not lost.
+NO_VERDICTS = {"degraded", "repair", "preview", "change", "buckets", "public_buckets", "locked_buckets", "expiring_buckets", "next"}
 NAMES_SHOWN_MAX = 4
 # The report of a salvage has whole seconds.
 ROUNDING_S = 1
@@ -34,6 +36,10 @@ def unreadable_in(seen):
     return {subject: state for subject, state in seen.items() if isinstance(state, Unreadable) and subject.kind == "object"}
 
 
+def verdict_in(line):
+    return json.dumps({name: value for name, value in line.items() if name not in NO_VERDICTS})
+
+
 @dataclass
 class Told:
     """What verdicts have said to the operator."""
@@ -50,9 +56,8 @@ class Told:
         for line in lines:
             if line.get("finding") == "saved":
                 self.returns += json.dumps(line)
-            elif line.get("finding") != "previewed":
-                # These two name objects that can be read.
-                self.losses += json.dumps({name: value for name, value in line.items() if name not in ("degraded", "repair")})
+            elif line.get("finding") not in ("previewed", "unavailable"):
+                self.losses += verdict_in(line)
             for period in line.get("lost_periods", ()):
                 ends = zip((period["from"], period["to"]), (0, float("inf")), strict=True)
                 self.periods.append([datetime.fromisoformat(end).timestamp() if end else unknown for end, unknown in ends])
@@ -113,9 +118,8 @@ def has_checked_all(done):
 
 def check_verdict(done, seen):
     """A command that has checked every object must name each that cannot be read, and call none lost that can."""
-    told = Told()
-    told.hear(done.lines)
-    if has_checked_all(done) and (left := {one: state for one, state in unreadable_in(seen).items() if one.name not in told.losses}):
+    said = "".join(verdict_in(line) for line in done.lines if line.get("finding") != "saved")
+    if has_checked_all(done) and (left := {one: state for one, state in unreadable_in(seen).items() if one.name not in said}):
         raise Violation(FALSE_VERDICT, f"{done} has ended with {done.code}, and has not named {some_of(left)}")
     lost = [line for line in done.lines if line.get("finding") == "lost" or "--lost" in done.arguments]
     lost = json.dumps([lost, done.last.get("lost")])

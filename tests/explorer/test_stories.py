@@ -11,9 +11,9 @@ STORIES = [
     # The drain dropped the two intact copies of small objects, and said that all data had moved.
     "three-nodes 7: rot-body a; drain b c",
     # Giving up left no bucket, and the status was green.
-    "three-nodes 19: wipe a; flip-journal b c",
+    "three-nodes 34: wipe b; zero-journal a c",
     # The salvage left small bodies damaged, and said that none was lost.
-    pytest.param("three-nodes 37: rot-body c; lose a b", marks=SOAK),
+    pytest.param("three-nodes 25: rot-body c; lose a b", marks=SOAK),
     # Giving up dropped what two restored members had acknowledged, and nothing named the rows that still had it.
     pytest.param("three-nodes 189: snapshot a b; stop c; restore a b", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.

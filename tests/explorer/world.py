@@ -214,7 +214,7 @@ class World:
 
     def old_disks(self):
         """What an operator can offer as OLD_DISK: the disks of lost machines, and snapshots."""
-        return [path for path in (*self.shelf, *self.snapshots.values()) if path.exists()]
+        return [path for path in (*self.shelf, *self.snapshots.values()) if (path / "store").is_dir()]
 
     def erase(self, path):
         """Removes a data directory or a part of one, and keeps a copy of the whole for the oracle."""
