@@ -374,14 +374,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Vault refuses the master key to a node or gateway, which forgets the key after ten minutes"
-          do: "`holdfast cluster status` has Vault's answer; put a valid token into --vault-token-file, and check its policy"
+          do: "restart nothing; `holdfast cluster status` says whether Vault rejects the token or the key, and how much time is left"
       - alert: HoldfastMasterKeyForgotten
         expr: max by (job) (holdfast_health_finding{kind="master_key_forgotten"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "a node or gateway has forgotten the master key, so requests for encrypted objects fail there"
-          do: "`holdfast cluster status` has Vault's answer; put a valid token into --vault-token-file, and check its policy"
+          do: "restart nothing, and keep the backups; `holdfast cluster status` has Vault's answer, and what to do"
       - alert: HoldfastExpiryFailing
         expr: increase(holdfast_lifecycle_failures_total[90m]) > 0
         for: 3h

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-pytest_plugins = [f"fixtures.{name}" for name in ("programs", "cluster", "stores", "site", "machine", "nats", "scripts", "summary")]
+PLUGINS = ("programs", "cluster", "stores", "site", "machine", "nats", "vault", "scripts", "summary")
+pytest_plugins = [f"fixtures.{name}" for name in PLUGINS]
 pytest.register_assert_rewrite(*(f"fixtures.{name}" for name in ("comparison", "manual", "operations", "rack", "traffic", "witness")))
 
 # `cargo xtask apps` and `cargo xtask containers` run these, after they have installed or built what the scripts need.

@@ -204,6 +204,28 @@ def test_the_master_key_is_lost(archive, new_site, work):
 
 
 @one_node
+@pytest.mark.needs("openssl")
+def test_vault_is_lost(vault, archive, new_site):
+    site = new_site(settings=[f'{name}="{value}"' for name, value in vault.settings().items()])
+    s3, archive = photos(site, ["unencrypted"]), replace(archive, site=site)
+    site.holdfast("bucket", "set", "photos", "--encrypt")
+    put_many(s3, "photos", KEYS)
+    expected = current(s3)
+    vault.destroy()
+    save, replace_key = BLOCKS["Vault is lost"]
+    manual.run(site, save, ARCHIVE=archive.place, TOKEN_FILE=vault.token_file)
+    assert [backup["is_whole"] for backup in archive.backups()] == [True]
+    vault.start()
+    vault.unseal()
+    vault.set_up()
+    vault.new_token()
+    manual.run(site, replace_key)
+    site.kill(0)
+    site.restart_nodes()
+    assert current(site.s3()) == expected
+
+
+@one_node
 def test_the_backup_key_is_lost(site, archive, new_site, work):
     s3 = album(site)
     archive.create()

@@ -6,6 +6,7 @@ import json
 import re
 
 from fixtures import manual
+from fixtures.vault import running_vault
 
 from gauntlet.recipes.model import History, Rules, content, copy_of, failed_back
 from gauntlet.recipes.world import SHORT_DAY_S
@@ -184,6 +185,39 @@ def the_master_key_is_lost(world):
     world.replicate()
 
 
+def vault_is_lost(world):
+    """The other stories have a key file, so this one moves the key into Vault first, and back at the end."""
+    world.set_day(REAL_DAY_S)
+    first, (save, replace) = world.first, BLOCKS["Vault is lost"]
+
+    def restart(change):
+        for server in first.servers:
+            server.stop()
+            server.variables = change(server.variables)
+        first.power_on(REAL_DAY_S)
+        first.await_members()
+
+    with running_vault(world.new_path("vault")) as vault:
+        vault.set_up()
+        vault.new_token()
+        restart(lambda variables: variables | vault.variables())
+        first.command("secret", "replace", "master-key")
+        writer = world.writer()
+        writer.put(world.random.choice(NAMES), writer.random, encryptions=["AES256"])
+        vault.destroy()
+        first.run(save, ARCHIVE=world.archive, TOKEN_FILE=vault.token_file)
+        world.judge_backup(world.model)
+        vault.start()
+        vault.unseal()
+        vault.set_up()
+        vault.new_token()
+        with world.writer().beside(NAMES):
+            first.run(replace)
+        restart(dict)
+        first.command("secret", "replace", "master-key", "--to-file")
+        restart(lambda variables: {name: value for name, value in variables.items() if name not in vault.variables()})
+
+
 def the_site_is_lost(world):
     """The first site goes on taking writes for a moment after the promotion. Those are the writes that never arrive."""
     world.set_day(REAL_DAY_S)
@@ -304,7 +338,7 @@ def credentials_were_stolen(world):
 # Each story, with the nodes that the first site needs for it.
 STORIES = {
     **dict.fromkeys((objects_were_overwritten, a_rule_was_wrong, a_bucket_was_deleted, the_cluster_is_lost, the_site_is_lost), 1),
-    **dict.fromkeys((the_master_key_is_lost, the_backup_key_is_lost, the_archive_is_damaged, credentials_were_stolen), 1),
+    **dict.fromkeys((the_master_key_is_lost, vault_is_lost, the_backup_key_is_lost, the_archive_is_damaged, credentials_were_stolen), 1),
     a_node_is_lost: 3,
     too_many_nodes_are_lost: 5,
 }

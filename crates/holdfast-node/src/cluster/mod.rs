@@ -19,7 +19,7 @@ pub mod secrets;
 mod withheld_secrets;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -49,6 +49,7 @@ pub use holdfast_core::wire::registry_change::DeleteBucketFault;
 pub use registry::access_keys::RootKey;
 pub use registry::buckets::{CreateBucket, CreateBucketOutcome};
 pub use registry::leases::LeaseStats;
+pub use registry::master_key::{BestMasterKeyPlace, FROM_FILE, IN_VAULT, MasterKeyPlace};
 pub use registry::pins::{CLUSTER_KEYS, NAMED_KEYS};
 pub(crate) use withheld_secrets::is_recent_day;
 pub use withheld_secrets::{
@@ -240,6 +241,8 @@ struct Inner {
     listed_buckets: ListedBuckets,
     /// The front end that serves requests forwarded by gateways, or `None` until the front ends have started.
     forwarded: RwLock<Option<Weak<dyn ForwardedRequests>>>,
+    /// Unset on a gateway, and until a node's front ends have started.
+    best_master_key_place: OnceLock<BestMasterKeyPlace>,
     commit_within_ms: u64,
 }
 
@@ -257,6 +260,7 @@ impl ClusterClient {
             leases: Leases::default(),
             listed_buckets: ListedBuckets::default(),
             forwarded: RwLock::default(),
+            best_master_key_place: OnceLock::new(),
             commit_within_ms: config.commit_within_ms,
         };
         Self { inner: Arc::new(inner) }

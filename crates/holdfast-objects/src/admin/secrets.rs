@@ -219,11 +219,10 @@ async fn replace_master_key(
         // Read this node's master keys before the members report theirs, so that a change of the key file is noticed.
         let own = keyring.report();
         if replacement.to_file && own.first.is_none() {
-            return Err(RequestError::conflict(
-                "master_key_not_shared",
-                "this node has no readable --master-key-file".to_owned(),
-                "restart every node and gateway with the same key file, and keep their settings for Vault until the move",
-            ));
+            return Err(keyring.missing_file().await);
+        }
+        if replacement.gives_up {
+            keyring.require_key_outside_vault().await?;
         }
         let members = members().await;
         let members = Vec::from_iter(members.iter().map(|(member, report)| (member, report.clone())));

@@ -6,6 +6,7 @@
 //! **Weak**: nodes do not know the gateways, so each gateway reports only in its own status.
 
 use futures_util::future::BoxFuture;
+use holdfast_node::cluster::MasterKeyPlace;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +35,22 @@ pub struct MasterKeyReport {
     pub(crate) is_new: bool,
     /// Absent unless the member has `--master-key-vault`. Release 0.4.0 ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) vault: Option<VaultReport>,
+    pub vault: Option<VaultReport>,
+    /// Where the cluster's master key is, if it has one. Every member knows that, so it is not sent.
+    #[serde(skip)]
+    pub place: Option<MasterKeyPlace>,
+}
+
+impl MasterKeyReport {
+    /// Where the member would put a new master key.
+    #[must_use]
+    pub const fn own_place(&self) -> MasterKeyPlace {
+        match (&self.vault, &self.first) {
+            (Some(_), _) => MasterKeyPlace::Vault,
+            (None, Some(_)) => MasterKeyPlace::File,
+            (None, None) => MasterKeyPlace::Disks,
+        }
+    }
 }
 
 /// An operator's options for replacing the master key.
@@ -68,8 +84,8 @@ impl KeyReplacement {
                     "the master key is not lost: {} can decrypt, at {}",
                     member.name, member.rest
                 ),
-                "do not restart that node; put a new key into every file, and send it `holdfast secret replace \
-                     master-key`",
+                "do not restart that node; send it `holdfast secret replace master-key`. With key files, first put a \
+                 new key into each",
             )),
             Some((member, _)) if own.state == MasterKeyState::Missing => Err(refusal(
                 "master_key_missing",
@@ -171,6 +187,7 @@ mod tests {
                 first: (key != "-").then(|| key.to_owned()),
                 is_new: !["old", "-"].contains(&key),
                 vault: None,
+                place: None,
             })
         };
         let members: Vec<_> = words.split(' ').zip(1..).map(status).collect();

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFault};
-use holdfast_node::cluster::{CLUSTER_KEYS, ClusterClient, NAMED_KEYS};
+use holdfast_node::cluster::{BestMasterKeyPlace, CLUSTER_KEYS, ClusterClient, FROM_FILE, MasterKeyPlace, NAMED_KEYS};
 use holdfast_node::random::random_bytes;
 use holdfast_s3::encoding::binary::hex;
 use holdfast_s3::error::ErrorCode::{InvalidBucketState, InvalidRequest, KmsNotFound, ServiceUnavailable};
@@ -29,13 +29,11 @@ use super::key_report::{MasterKeyReport, MasterKeyState};
 use super::master_key::NewMasterKey;
 use super::vault::{VaultKeys, VaultSettings, vault_label};
 use super::{MasterKey, SecretKey};
-use crate::error::BackendResult;
+use crate::error::{BackendResult, OperationError};
 use crate::server::Operator;
 
 /// The name of the master key in the list of the cluster's secrets.
 pub(crate) const MASTER_KEY: &str = "master-key";
-/// Stored in the setting of the cluster keys instead of the master key, if that comes from a file.
-pub(super) const FROM_FILE: &str = "file";
 /// Most cluster keys, of which each replacement of the master key adds one. More would not fit into one setting.
 const CLUSTER_KEYS_MAX: usize = 700;
 /// The placeholder for a cluster key whose master key was lost.
@@ -109,6 +107,11 @@ impl EncryptionKeys {
         self.master_file.is_some()
     }
 
+    /// See [`ClusterClient::judge_first_master_key_by`].
+    pub fn judge_first_key_by(&self, best_place: BestMasterKeyPlace) {
+        self.client.judge_first_master_key_by(best_place);
+    }
+
     /// The cluster key for new objects, and its number. The first call in a cluster creates that key.
     pub(crate) async fn newest(&self) -> BackendResult<(usize, SecretKey)> {
         let stored = match self.client.setting(CLUSTER_KEYS).await? {
@@ -122,7 +125,7 @@ impl EncryptionKeys {
 
     async fn add_first_key(&self) -> BackendResult<Arc<str>> {
         let master = match &self.vault {
-            None => NewMasterKey::first_of(self.given_keys()?),
+            None => return self.add_first_key_without_vault().await,
             Some(_) if self.has_member_without_vault.load(Ordering::Relaxed) => {
                 let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
                 return Err(WriteError { state, fault }.into());
@@ -130,6 +133,27 @@ impl EncryptionKeys {
             Some(vault) => vault.first_key().await?,
         };
         Ok(self.add_key(None, &master, false).await?.0)
+    }
+
+    /// Refuses if a node would protect the key better (rule U7).
+    async fn add_first_key_without_vault(&self) -> BackendResult<Arc<str>> {
+        let unlike = "This server lacks the nodes' --master-key-vault or --master-key-file, so it may not create the \
+                      cluster's master key. The operator must give it the same settings.";
+        let master = NewMasterKey::first_of(self.given_keys()?);
+        if !self
+            .client
+            .accepts_first_master_key(MasterKeyPlace::of_setting(&master.label))
+            .await
+        {
+            return Err(ServiceUnavailable.because(unlike).into());
+        }
+        match self.add_key(None, &master, false).await {
+            // Nodes refuse a gateway's key by this fault.
+            Err(OperationError::Write(error)) if error.fault == WriteFault::NeedsUpgrade => {
+                Err(ServiceUnavailable.because(unlike).into())
+            }
+            added => Ok(added?.0),
+        }
     }
 
     pub(crate) async fn numbered(&self, number: usize) -> BackendResult<SecretKey> {
@@ -178,11 +202,12 @@ impl EncryptionKeys {
 
     /// Describes to an operator where the master key is kept.
     pub async fn place(&self) -> BackendResult<&'static str> {
-        Ok(match self.client.setting(CLUSTER_KEYS).await? {
+        let stored = self.client.setting(CLUSTER_KEYS).await?;
+        Ok(match stored.as_deref().map(MasterKeyPlace::of_setting) {
             None => "not in use yet",
-            Some(stored) if stored.starts_with(FROM_FILE) => "given by --master-key-file",
-            Some(stored) if vault_label(&stored).is_some() => "wrapped by Vault",
-            Some(_) => "stored on the cluster's own disks",
+            Some(MasterKeyPlace::File) => "given by --master-key-file",
+            Some(MasterKeyPlace::Vault) => "wrapped by Vault",
+            Some(MasterKeyPlace::Disks) => "stored on the cluster's own disks",
         })
     }
 
@@ -226,6 +251,7 @@ impl EncryptionKeys {
             first: first.map(MasterKey::fingerprint),
             is_new: first.is_some_and(|first| !opens(first)),
             vault: self.vault.as_ref().map(VaultKeys::report),
+            place: stored.as_deref().map(MasterKeyPlace::of_setting),
         };
         self.last_report.lock().insert(report).clone()
     }
@@ -233,7 +259,11 @@ impl EncryptionKeys {
     /// The cached result of [`Self::report`], which each server polls, for callers that must not wait for the file.
     pub fn last_report(&self) -> MasterKeyReport {
         let last = self.last_report.lock().clone().filter(|_| self.has_file());
-        last.unwrap_or_else(|| self.report())
+        MasterKeyReport {
+            // Vault's last answer takes no read of the file, so it is never outdated.
+            vault: self.vault.as_ref().map(VaultKeys::report),
+            ..last.unwrap_or_else(|| self.report())
+        }
     }
 
     /// Adds a cluster key, and wraps all with `master`. Returns the stored setting, and false if another change won.
@@ -307,7 +337,7 @@ impl EncryptionKeys {
         if known.unwrapped != stored {
             known.last_read = Some(stored.clone());
             known.keys = self.open(&stored)?;
-            if !stored.starts_with(FROM_FILE) && vault_label(&stored).is_none() {
+            if MasterKeyPlace::of_setting(&stored) == MasterKeyPlace::Disks {
                 warn!(
                     "the master key lies on the same disks as the encrypted objects. Give every node and gateway \
                      --master-key-file or --master-key-vault, and run `holdfast secret replace master-key`"

@@ -5,12 +5,11 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce};
 use base64_simd::STANDARD;
 use holdfast_core::registry::Registry;
-use holdfast_node::cluster::CLUSTER_KEYS;
+use holdfast_node::cluster::{CLUSTER_KEYS, FROM_FILE};
 use holdfast_node::random::random_bytes;
 use holdfast_s3::encoding::binary::{from_hex, hex};
 use holdfast_text::text_file;
 
-use super::keyring::FROM_FILE;
 use super::vault::vault_label;
 use super::{SecretKey, cipher, derive};
 

@@ -242,6 +242,8 @@ const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
         Kind::DataLoss | Kind::ChunkShort => "A disk that is out of service, or a backup, may hold the last copy.",
         Kind::MasterKeyMissing | Kind::MasterKeyFileChanged => "Encrypted objects are lost with the key's last copy.",
         Kind::MasterKeyForgotten => "Encrypted objects are lost if their transit key is.",
+        Kind::VaultKeyRejected => "A restart or ten minutes of refusals erase what may be the key's last copy.",
+        Kind::KeyOutsideVault => "Revoking the access to Vault protects no object.",
         Kind::VaultRefused => "After ten minutes of refusals, a server forgets a master key from Vault.",
         Kind::VaultSealed | Kind::VaultUnreachable => "A server that starts now cannot get a master key from Vault.",
         Kind::CertificateExpired | Kind::CertificateExpiring => "Clients cannot connect without a valid certificate.",

@@ -54,6 +54,7 @@ pub enum FindingKind {
     MasterKeyMissing,
     CertificateExpired,
     MasterKeyFileChanged,
+    VaultKeyRejected,
     ChecksumsDiffer,
     MasterKeyForgotten,
     DeletionRefused,
@@ -87,6 +88,7 @@ pub enum FindingKind {
     AuditDropped,
     ReplicationBehind,
     PolicyUnenforced,
+    KeyOutsideVault,
     ImportStalled,
     ImportOutdated,
     RestoreUnfinished,
@@ -120,6 +122,7 @@ impl FindingKind {
         Self::MasterKeyMissing,
         Self::CertificateExpired,
         Self::MasterKeyFileChanged,
+        Self::VaultKeyRejected,
         Self::ChecksumsDiffer,
         Self::MasterKeyForgotten,
         Self::DeletionRefused,
@@ -153,6 +156,7 @@ impl FindingKind {
         Self::AuditDropped,
         Self::ReplicationBehind,
         Self::PolicyUnenforced,
+        Self::KeyOutsideVault,
         Self::ImportStalled,
         Self::ImportOutdated,
         Self::RestoreUnfinished,
@@ -194,6 +198,8 @@ impl FindingKind {
             Self::MasterKeyMissing => "master_key_missing",
             Self::MasterKeyFileChanged => "master_key_file_changed",
             Self::MasterKeyForgotten => MASTER_KEY_FORGOTTEN,
+            Self::VaultKeyRejected => "vault_key_rejected",
+            Self::KeyOutsideVault => "key_outside_vault",
             Self::VaultRefused => VAULT_REFUSED,
             Self::VaultSealed => VAULT_SEALED,
             Self::VaultUnreachable => VAULT_UNREACHABLE,
@@ -270,6 +276,8 @@ impl FindingKind {
             Self::MasterKeyFileChanged => "A master key file is lost.",
             Self::MasterKeyForgotten => "The master key was forgotten.",
             Self::VaultRefused => "Vault refuses the master key.",
+            Self::VaultKeyRejected => "The master key is only in memory.",
+            Self::KeyOutsideVault => "The master key is not in Vault.",
             Self::VaultSealed => "Vault is sealed.",
             Self::VaultUnreachable => "Vault cannot be reached.",
             Self::NodeUnreachable => "A node port is blocked.",
@@ -325,6 +333,7 @@ impl FindingKind {
             Self::BackupOld
                 | Self::AuditDropped
                 | Self::PolicyUnenforced
+                | Self::KeyOutsideVault
                 | Self::PastKeyExpiring
                 | Self::Converting
                 | Self::DiskLow
@@ -349,6 +358,7 @@ impl FindingKind {
             | Self::CertificateExpired
             | Self::MasterKeyMissing
             | Self::MasterKeyForgotten
+            | Self::VaultKeyRejected
             | Self::WitnessFull
             | Self::MasterKeyFileChanged => HealthLevel::Alarm,
             Self::DiskUnused
@@ -372,6 +382,7 @@ impl FindingKind {
             | Self::MasterKeyMissing
             | Self::MasterKeyFileChanged
             | Self::MasterKeyForgotten
+            | Self::VaultKeyRejected
             | Self::VaultRefused
             | Self::VaultSealed
             | Self::VaultUnreachable
@@ -407,7 +418,11 @@ impl FindingKind {
             Self::CertificateExpired => "clients refuse the TLS certificate",
             Self::MasterKeyFileChanged => "a server has the master key only in memory",
             Self::MasterKeyForgotten => "Vault has refused for ten minutes, so a server has dropped its keys",
-            Self::VaultRefused => "[Vault](vault.md#when-vault-fails) rejects a server's token, or the transit key",
+            Self::VaultRefused => {
+                "[Vault](vault.md#when-vault-fails) rejects a token, or a key that the server lacks already"
+            }
+            Self::VaultKeyRejected => "Vault cannot unwrap the master key, which servers forget within ten minutes",
+            Self::KeyOutsideVault => "servers have the settings for Vault, but it does not wrap the master key",
             Self::VaultSealed => "Vault is sealed; servers that have the master key go on",
             Self::VaultUnreachable => "a server cannot ask Vault; it goes on if it has the master key",
             Self::ChecksumsDiffer => "pieces of one chunk disagreed in the last hour; none is dropped",

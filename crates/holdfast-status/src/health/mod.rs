@@ -24,6 +24,7 @@ mod garbage;
 mod hosts;
 mod idle_disks;
 mod imports;
+mod key_advice;
 mod losses;
 mod master_key;
 mod members;
@@ -65,7 +66,7 @@ use holdfast_core::layout::{Layout, Losses, MemberRole};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::repair::RepairReport;
-use holdfast_objects::encryption::key_report::MasterKeyState;
+use holdfast_objects::encryption::key_report::{MasterKeyReport, MasterKeyState};
 use holdfast_objects::features::backup::history::BackupHistory;
 use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::conditions::RaisedCondition;
@@ -194,7 +195,7 @@ impl HealthSummary {
     pub(crate) fn of_gateway(
         view: &ClusterView,
         certificate: Option<CertificateValidity>,
-        key: MasterKeyState,
+        key: &MasterKeyReport,
         conditions: &BTreeMap<String, RaisedCondition>,
         now_ms: u64,
     ) -> Self {
@@ -203,11 +204,13 @@ impl HealthSummary {
         let reach = format!("This gateway reaches {reached} of {known} known nodes.");
         let expiry = certificate.and_then(|validity| members::certificate_finding("this gateway", validity, now_ms));
         let mut findings = Vec::from_iter(expiry);
-        findings.extend(master_key::findings_of(&[master_key::KeyHolder {
+        let gateway = master_key::KeyHolder {
             name: "this gateway",
-            state: key,
+            rest: None,
+            key,
             conditions,
-        }]));
+        };
+        findings.extend(master_key::findings_of(&[gateway], false));
         if reached == 0 {
             findings.push(FindingKind::Unavailable.says(reach));
             return Self::new(findings, NodesText::HeadlineOnly("No node can be reached.".to_owned()));
@@ -219,12 +222,14 @@ impl HealthSummary {
     }
 
     /// Whether the metrics show this kind. A member that is down because of its disk also counts as `node_down`,
-    /// because operators' alerts on that kind must keep firing.
+    /// because operators' alerts on that kind must keep firing. So does `vault_key_rejected` as `vault_refused`.
     pub(crate) fn is_found(&self, kind: FindingKind) -> bool {
         let is_down = |member: &MemberHealth| !member.is_up && member.role != Some(MemberRole::Gone);
         let failed = self.idle_disks.iter().filter(|idle| !idle.is_planned);
         let mut failed = failed.filter_map(|idle| self.members.get(&idle.member?));
-        self.findings.iter().any(|finding| finding.kind == kind)
+        let has = |kind| self.findings.iter().any(|finding| finding.kind == kind);
+        has(kind)
+            || (kind == FindingKind::VaultRefused && has(FindingKind::VaultKeyRejected))
             || (kind == FindingKind::NodeDown && failed.any(is_down))
     }
 
@@ -297,7 +302,7 @@ impl ClusterHealth<'_> {
             protection: Some(self.protection().clone()),
             losses: self.losses(),
             shared_drives: self.shared_drives(),
-            diagnosis: diagnosis.map(|found| self.with_witness(found, &summary.findings)),
+            diagnosis: diagnosis.map(|found| self.with_countdown_first(self.with_witness(found, &summary.findings))),
             witness: self.witness_figures(),
             members: members.iter().map(|member| (member.id, health(member))).collect(),
             idle_disks,

@@ -6,6 +6,7 @@ use holdfast_client::types::advice::{Advice, AdviceStep};
 use holdfast_objects::encryption::vault::VaultFault;
 
 use super::FindingKind;
+use super::key_advice::KeyCustody;
 use super::steps::{KEEP_OLD_COPIES, Purpose, Step};
 
 /// The clause on dead members in the details of a finding. Only `recovery.rs` chooses among the commands that remove them.
@@ -92,7 +93,9 @@ impl FindingKind {
                 "put the key into --master-key-file there, or set --master-key-vault as on the others; if no server \
                  and no backup has it, see `holdfast secret give-up --help`"
             }
-            Self::MasterKeyForgotten | Self::VaultRefused => VaultFault::Refused.advice(),
+            Self::MasterKeyForgotten | Self::VaultRefused => VaultFault::TokenRejected.advice(),
+            Self::VaultKeyRejected => VaultFault::KeyRejected.advice(),
+            Self::KeyOutsideVault => return KeyCustody::on_unused_vault(),
             Self::VaultSealed => VaultFault::Sealed.advice(),
             Self::VaultUnreachable => VaultFault::Unreachable.advice(),
             Self::MasterKeyFileChanged => {

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use holdfast_core::wire::LEVEL_OF_0_5;
+use holdfast_node::cluster::MasterKeyPlace;
 use holdfast_objects::encryption::key_report::{
     MasterKeyReport, MasterKeyState, MemberKey, is_better_served_elsewhere,
 };
@@ -31,8 +32,25 @@ pub(super) async fn run(state: Arc<WatchState>) {
     let changes = (backend.server.node())
         .filter(|node| node.running().is_some())
         .map(|node| node.registry_changes());
+    if changes.is_some() {
+        // The client belongs to the watch's backend, so a strong reference would leak both.
+        let watch = Arc::downgrade(&state);
+        (backend.keyring).judge_first_key_by(Box::new(move || Box::pin(best_place(watch.upgrade()))));
+    }
     let vault = backend.keyring.watch_vault(&backend.conditions, changes.clone());
     tokio::join!(vault, follow_state(&state, changes));
+}
+
+/// The best protected place that the settings of any member give a new master key.
+async fn best_place(state: Option<Arc<WatchState>>) -> MasterKeyPlace {
+    let reports = match state {
+        Some(state) => state.fresh_master_keys().await,
+        None => Vec::new(),
+    };
+    let places = reports
+        .iter()
+        .filter_map(|(_, report)| Some(report.as_ref()?.own_place()));
+    places.max().unwrap_or(MasterKeyPlace::Disks)
 }
 
 async fn follow_state(state: &WatchState, mut changes: Option<Receiver<()>>) {

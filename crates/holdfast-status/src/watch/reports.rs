@@ -139,7 +139,7 @@ impl WatchState {
             return HealthSummary::of_gateway(
                 view,
                 self.certificate(),
-                self.backend.keyring.last_report().state,
+                &self.backend.keyring.last_report(),
                 &self.backend.conditions.all(),
                 unix_ms(),
             );

@@ -11,7 +11,7 @@ use holdfast_objects::encryption::vault::{VaultFault, vault_label};
 use holdfast_terminal::failure::Failure;
 
 use crate::config::ServerConfig;
-use crate::server::data_dir::DataDir;
+use crate::server::data_dir::{DataDir, is_in_use};
 use crate::server::preflight::Preflight;
 
 pub const WRAPPED_KEYS_FILE: &str = "wrapped-keys";
@@ -40,14 +40,24 @@ pub fn was_in_vault(data: &Path) -> bool {
 pub async fn try_vault(config: &ServerConfig, data: Option<&Path>, found: &mut Preflight) {
     let Some(vault) = &config.vault else { return };
     let kept = data.and_then(kept_in);
-    match vault.try_out(kept.as_deref().and_then(vault_label)).await {
-        Ok(()) => {}
-        Err(error) if error.fault == VaultFault::Refused => {
-            found
-                .errors
-                .push(Failure::usage(error.to_string(), error.fault.advice()));
-        }
-        Err(error) => found.warnings.push(format!("{error}: {}", error.fault.advice())),
+    let label = kept.as_deref().and_then(vault_label);
+    let Err(error) = vault.try_out(label).await else { return };
+    // A stopped node may have missed a replacement, after which Vault rightly rejects the former key.
+    let may_be_outdated = matches!(error.fault, VaultFault::KeyRejected | VaultFault::KeyRetired)
+        && label.is_some()
+        && !data.is_some_and(is_in_use);
+    if may_be_outdated {
+        found.warnings.push(format!(
+            "{error}. This node's file {WRAPPED_KEYS_FILE} may be outdated: if the master key was replaced while the \
+             node was down, it learns the new one at its start. Otherwise check --vault-key and --vault-mount, and see \
+             `holdfast cluster status`"
+        ));
+    } else if error.fault.is_refusal() {
+        found
+            .errors
+            .push(Failure::usage(error.to_string(), error.fault.advice()));
+    } else {
+        found.warnings.push(format!("{error}: {}", error.fault.advice()));
     }
 }
 

@@ -18,7 +18,7 @@ use holdfast_terminal::print::{Printer, note, short_date, table};
 use holdfast_terminal::random_text::random_text;
 use serde_json::{Value, json};
 
-use crate::commands::secrets::master_key::{MASTER_KEY, confirm_loss};
+use crate::commands::secrets::master_key::MASTER_KEY;
 
 /// The length of a root secret or admin token that the command generates: 160 bits, in hex.
 const DRAWN_SECRET_DIGITS: usize = 40;
@@ -58,8 +58,9 @@ pub enum SecretCommand {
     /// Give up a lost master key, so that encryption works again. Its objects can never be read
     ///
     /// First put the same new key on the first line of --master-key-file on every node and gateway, and
-    /// keep the other lines. With Vault, create the transit key again instead. The command refuses while a
-    /// node can still decrypt: `holdfast secret replace master-key` then loses nothing.
+    /// keep the other lines. The command refuses while a node can still decrypt: `holdfast secret replace master-key`
+    /// then loses nothing. With Vault, create the transit key again instead of a file. Vault must then reject the lost
+    /// key, so an outage, a bad token and a retired version are refused.
     GiveUp {
         /// The secret that is lost
         #[arg(value_parser = [MASTER_KEY])]
@@ -128,23 +129,9 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
             }
         }
         SecretCommand::GiveUp {
-            name,
-            skip_down,
-            yes,
-            rest,
+            skip_down, yes, rest, ..
         } => {
-            let rest = rest.client()?;
-            if !yes {
-                confirm_loss(&rest).await?;
-            }
-            let new = NewSecret {
-                give_up: Some(true),
-                skip_down: Some(skip_down),
-                ..NewSecret::default()
-            };
-            let answer = rest.replace_secret(&name, &new).await?;
-            let done = "Gave up the lost master key. Write its objects again from a backup, or delete them.";
-            out.line(done, || answer.into_json())?;
+            master_key::give_up(&rest.client()?, skip_down, yes, &mut out).await?;
         }
     }
     out.finish()

@@ -9,6 +9,7 @@ pub(super) mod bucket_list;
 pub(super) mod buckets;
 pub(super) mod leases;
 pub(super) mod lookups;
+pub(super) mod master_key;
 pub(super) mod pins;
 mod scans;
 mod settings;

@@ -9,7 +9,7 @@ use holdfast_core::wire::format::rows::EntryRow;
 use holdfast_core::wire::request::{ReadFault, WriteFault};
 use holdfast_s3::limits::LOCKED_COPIES_MIN;
 
-use crate::cluster::{CLUSTER_KEYS, NAMED_KEYS};
+use crate::cluster::{CLUSTER_KEYS, MasterKeyPlace, NAMED_KEYS};
 use crate::runtime::RunningNode;
 
 /// The fault for a gateway's forbidden change. A gateway that only lost a race then rereads the row, and decides anew.
@@ -23,6 +23,9 @@ impl RunningNode {
             // A gateway may create the cluster's encryption keys, but only nodes may change them.
             RegistryEntry::Setting(new) if new.name == CLUSTER_KEYS => {
                 let stored = self.client.confirmed_setting(CLUSTER_KEYS).await;
+                if let (Ok(None), Some(first)) = (&stored, &new.value) {
+                    self.check_first_master_key(first).await?;
+                }
                 stored.map(|stored| stored.is_none() || stored == new.value)
             }
             _ => Ok(true),
@@ -32,6 +35,26 @@ impl RunningNode {
             Ok(false) => Err(OUTDATED),
             Err(_) => Err(WriteFault::Overloaded),
         }
+    }
+
+    /// Refuses the first master key of a gateway that lacks the nodes' key file or Vault (rule U7). The fault is one
+    /// that gateways of earlier releases decode, and do not retry.
+    async fn check_first_master_key(&self, first: &str) -> Result<(), WriteFault> {
+        if self
+            .client
+            .accepts_first_master_key(MasterKeyPlace::of_setting(first))
+            .await
+        {
+            return Ok(());
+        }
+        if let Some(left_out) = self.inner.log_limiter.allow("first master key") {
+            tracing::warn!(
+                left_out,
+                "refused a gateway's first master key, because the gateway lacks the nodes' --master-key-vault or \
+                 --master-key-file"
+            );
+        }
+        Err(WriteFault::NeedsUpgrade)
     }
 
     /// Whether a changed bucket's W and object lock fit its erasure code. A gateway has no layout to check (rule E1).

@@ -1,4 +1,4 @@
-//! The two calls to Vault's transit engine, `encrypt` and `decrypt`, and the meaning of their failures.
+//! The two calls to Vault's transit engine, `encrypt` and `decrypt`.
 //!
 //! **Invariant**: no error holds the token, even if a proxy echoes it.
 //!
@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use base64_simd::STANDARD;
+use holdfast_node::cluster::IN_VAULT;
 use holdfast_node::random::random_bytes;
 use holdfast_remote::http_client::{self, HttpError};
 use holdfast_text::text_file;
@@ -15,7 +16,7 @@ use http::{HeaderValue, StatusCode};
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 
-use super::IN_VAULT;
+use super::fault::{VaultError, VaultFault};
 use crate::encryption::MasterKey;
 use crate::encryption::master_key::NewMasterKey;
 
@@ -45,49 +46,13 @@ pub struct VaultSettings {
     pub check_every: Duration,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum VaultFault {
-    Sealed,
-    /// Vault has made no decision: it was not asked, did not answer, or has failed itself.
-    Unreachable,
-    /// Vault rejects the token, the key or the ciphertext. An expired token looks like a revoked one.
-    Refused,
-}
-
-/// A failed call to Vault. Neither call changes anything there.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{}: {cause}", .fault.summary())]
-pub struct VaultError {
-    pub fault: VaultFault,
-    pub(super) cause: String,
-}
-
-impl VaultFault {
-    const fn summary(self) -> &'static str {
-        match self {
-            Self::Sealed => "Vault is sealed",
-            Self::Unreachable => "Vault cannot be reached",
-            Self::Refused => "Vault refuses the request",
-        }
-    }
-
-    #[must_use]
-    pub const fn advice(self) -> &'static str {
-        match self {
-            Self::Sealed => "unseal Vault, and restart no server until then",
-            Self::Unreachable => {
-                "check Vault, the network to it, --vault-token-file and --vault-ca; restart no server until it answers"
-            }
-            Self::Refused => {
-                "put a valid token into --vault-token-file, which needs no restart; check its policy, the transit key, \
-                 and that all servers have the same --vault-key and --vault-mount"
-            }
-        }
-    }
-}
-
-fn unreachable(cause: impl Into<String>) -> VaultError {
+pub(super) fn unreachable(cause: impl Into<String>) -> VaultError {
     let (fault, cause) = (VaultFault::Unreachable, cause.into());
+    VaultError { fault, cause }
+}
+
+fn no_token(cause: impl Into<String>) -> VaultError {
+    let (fault, cause) = (VaultFault::NoToken, cause.into());
     VaultError { fault, cause }
 }
 
@@ -138,12 +103,12 @@ impl VaultSettings {
     /// Reads the token anew, because Vault's agent replaces it.
     fn token(&self) -> Result<String, VaultError> {
         let text = text_file::read(&self.token_file, TOKEN_BYTES_MAX)
-            .map_err(|error| unreachable(format!("--vault-token-file cannot be read: {error}")))?;
+            .map_err(|error| no_token(format!("--vault-token-file cannot be read: {error}")))?;
         let token = text.trim();
         // Catch two common mistakes: a file with Vault's JSON response, or with a line `VAULT_TOKEN=...`.
         let has_other_form = token.starts_with('{') || token.contains("_TOKEN=");
         if token.is_empty() || has_other_form || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(unreachable("--vault-token-file must hold a token, and nothing else"));
+            return Err(no_token("--vault-token-file must hold a token, and nothing else"));
         }
         Ok(token.to_owned())
     }
@@ -171,7 +136,7 @@ impl VaultSettings {
             Some(value) if status.is_success() => Ok(value.to_owned()),
             _ => {
                 let mut failure = failure_of(status, &answer, &token);
-                if failure.fault == VaultFault::Refused {
+                if failure.fault.is_refusal() {
                     failure.cause = format!("{} (at {path})", failure.cause);
                 }
                 Err(failure)
@@ -205,11 +170,7 @@ fn failure_of(status: StatusCode, answer: &Value, token: &str) -> VaultError {
     };
     let words = errors.iter().filter_map(Value::as_str).flat_map(str::split_whitespace);
     let text = Vec::from_iter(words).join(" ").replace(token, "TOKEN");
-    let fault = match status.as_u16() {
-        503 if text.contains("sealed") => VaultFault::Sealed,
-        400 | 403 | 404 => VaultFault::Refused,
-        _ => VaultFault::Unreachable,
-    };
+    let fault = VaultFault::of_answer(status.as_u16(), &text);
     let shown = text.chars().filter(|letter| !letter.is_control()).take(CAUSE_CHARS_MAX);
     let cause = format!("{status}, {}", String::from_iter(shown));
     VaultError { fault, cause }
@@ -224,8 +185,28 @@ mod tests {
         let errors = |text: &str| json!({ "errors": [text] });
         for (status, answer, fault) in [
             (503, errors("Vault is sealed"), VaultFault::Sealed),
-            (403, errors("permission denied for hvs.secret"), VaultFault::Refused),
-            (400, errors("encryption key not found"), VaultFault::Refused),
+            (
+                403,
+                errors("permission denied for hvs.secret"),
+                VaultFault::TokenRejected,
+            ),
+            (400, errors("encryption key not found"), VaultFault::KeyAbsent),
+            (404, errors("no handler for route"), VaultFault::KeyAbsent),
+            (
+                400,
+                errors("invalid ciphertext: version is too new"),
+                VaultFault::KeyRejected,
+            ),
+            (
+                400,
+                errors("version is disallowed by policy (too old)"),
+                VaultFault::KeyRetired,
+            ),
+            (
+                500,
+                errors("failed to RSA decrypt the ciphertext"),
+                VaultFault::KeyRejected,
+            ),
             (429, errors("rate limit quota exceeded"), VaultFault::Unreachable),
             (500, errors("internal error"), VaultFault::Unreachable),
             (403, Value::Null, VaultFault::Unreachable),
@@ -233,6 +214,7 @@ mod tests {
         ] {
             let error = failure_of(StatusCode::from_u16(status).unwrap(), &answer, "hvs.secret");
             assert_eq!(error.fault, fault, "{error}");
+            assert_eq!(VaultFault::of_condition(fault.condition(), &error.cause), Some(fault));
             assert!(!error.to_string().contains("hvs.secret"), "{error}");
         }
     }

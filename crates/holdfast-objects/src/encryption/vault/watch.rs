@@ -33,22 +33,15 @@ impl EncryptionKeys {
     /// Vault. `changes` are those of a node's registry.
     pub async fn watch_vault(&self, conditions: &MemberConditions, mut changes: Option<Receiver<()>>) {
         let Some(vault) = &self.vault else { return };
-        let mut refused_since = None;
         loop {
             let wanted = self.wanted_keys();
             let fault = vault.check(wanted.current.as_deref(), conditions).await;
             if fault.is_none() || wanted.current.is_none() {
                 conditions.clear(MASTER_KEY_FORGOTTEN);
             }
-            match wanted.current.as_deref().filter(|_| fault == Some(VaultFault::Refused)) {
-                // An outage restarts the count, because the token may have expired during it and be renewed soon.
-                None => refused_since = None,
-                Some(label) => {
-                    let refused_for = refused_since.get_or_insert_with(Instant::now).elapsed();
-                    if refused_for >= vault.settings.check_every * FORGET_AFTER_CHECKS {
-                        self.forget(vault, label, conditions);
-                    }
-                }
+            let is_due = vault.state.borrow().forget_at.is_some_and(|at| at <= Instant::now());
+            if let Some(label) = wanted.current.as_deref().filter(|_| is_due) {
+                self.forget(vault, label, conditions);
             }
             vault.prove_staged(wanted.staged.as_deref()).await;
             let keys_differ = async {
@@ -59,7 +52,10 @@ impl EncryptionKeys {
                     }
                 }
             };
-            let _ = tokio::time::timeout(vault.pause(fault), keys_differ).await;
+            tokio::select! {
+                _ = tokio::time::timeout(vault.pause(fault), keys_differ) => {}
+                () = vault.check_wanted.notified() => {}
+            }
         }
     }
 
@@ -81,7 +77,7 @@ impl EncryptionKeys {
         if vault.unwrapped(label).is_ok() {
             conditions.raise(MASTER_KEY_FORGOTTEN, 1, "");
             error!(
-                advice = VaultFault::Refused.advice(),
+                advice = vault.report().fault.map(VaultFault::advice),
                 "this server has forgotten the master key, because Vault keeps refusing it"
             );
         }
@@ -94,6 +90,7 @@ impl EncryptionKeys {
 impl VaultKeys {
     /// Unwraps the current master key, or wraps a spare one while Vault does not hold the cluster's. Reports the result.
     async fn check(&self, label: Option<&str>, conditions: &MemberConditions) -> Option<VaultFault> {
+        self.state.send_modify(|state| state.checks_begun += 1);
         let checked = match label {
             Some(label) => self.settings.unwrap_key(label).await.map(|key| {
                 self.keep(label, key);
@@ -114,7 +111,11 @@ impl VaultKeys {
         }
         self.state.send_modify(|state| {
             (state.spare, state.failure) = (checked.ok().flatten(), failure);
-            (state.has_checked, state.checked_label) = (true, label.map(str::to_owned));
+            (state.checks_ended, state.checked_label) = (state.checks_begun, label.map(str::to_owned));
+            // An outage restarts the count, because the token may have expired during it and be renewed soon.
+            let is_refused = label.is_some() && fault.is_some_and(VaultFault::is_refusal);
+            let from_now = Instant::now() + self.settings.check_every * FORGET_AFTER_CHECKS;
+            state.forget_at = is_refused.then_some(state.forget_at.unwrap_or(from_now));
         });
         fault
     }
@@ -131,7 +132,7 @@ impl VaultKeys {
                 Err(why) => warn!(%why, "Vault does not unwrap the new master key for this server"),
             }
         }
-        self.state.send_modify(|state| state.report.staged = staged);
+        self.state.send_modify(|state| state.staged = staged);
     }
 
     /// The time until the next check. Up to a tenth is cut at random, so that the disks of a machine drift apart.
@@ -142,12 +143,8 @@ impl VaultKeys {
 }
 
 fn set_conditions(conditions: &MemberConditions, failure: Option<&VaultError>) {
-    for (fault, condition) in [
-        (VaultFault::Sealed, VAULT_SEALED),
-        (VaultFault::Unreachable, VAULT_UNREACHABLE),
-        (VaultFault::Refused, VAULT_REFUSED),
-    ] {
-        match failure.filter(|failure| failure.fault == fault) {
+    for condition in [VAULT_SEALED, VAULT_UNREACHABLE, VAULT_REFUSED] {
+        match failure.filter(|failure| failure.fault.condition() == condition) {
             Some(failure) => conditions.raise(condition, 1, failure.cause.as_str()),
             None => conditions.clear(condition),
         };
