@@ -5,6 +5,7 @@ A shape with further parts, such as a key service, subclasses `World`, and names
 
 from dataclasses import dataclass, field
 
+from explorer.vault import VERBS, VaultWorld
 from explorer.world import World
 
 # How often each step is drawn where it is possible. `faults.py` carries them out.
@@ -35,4 +36,5 @@ SHAPES = {
     "six-disks": Shape("a", 6, weight=2, verbs=DISK_FAULTS | MEMBER_FAULTS | {"grow": 1}),
     "three-nodes": Shape("abc", weight=10),
     "witness": Shape("abw", weight=4),
+    "vault": Shape("abc", weight=1, verbs=VERBS, world=VaultWorld),
 }
