@@ -164,7 +164,8 @@ def read(url, subject):
         answer = send(url, "HEAD", f"/{subject.name}")
     else:
         answer = send(url, "GET", target_of(subject))
-    if answer.status == 0 or answer.status >= 500:
+    # An object whose key was given up still exists.
+    if answer.status == 0 or answer.status >= 500 or answer.code == "KMS.NotFoundException":
         return Unreadable(answer.status)
     if subject.kind == "access key":
         return None if answer.code == "InvalidAccessKeyId" else EXISTS
