@@ -102,7 +102,7 @@ def test_two_wiped_disks_that_wait_for_each_other_are_released(new_machine: Call
     for path in paths[1:]:
         shutil.rmtree(path / "store")
     machine.launch(paths, "--allow-shared-disk", "--disk-lost=fill")
-    assert "`holdfast recover --give-up`" in status_with(machine, "--disk-lost=give-up")
+    status_with(machine, "`holdfast recover --give-up`")
     machine.holdfast("recover", "--give-up", "--yes")
     status_with(machine, "Can lose 1 disk")
     assert machine.s3().get_object(Bucket="photos", Key="cat")["Body"].read() == BODY

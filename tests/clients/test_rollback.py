@@ -87,6 +87,12 @@ def test_objects_that_are_older_than_all_snapshots_survive(new_machine, work, ol
     diagnosis = machine.wait_for(lambda: machine.status()["diagnosis"], lambda found: found and found["recoverable"])
     assert "earlier state" in diagnosis["problem"] and "holdfast recover --give-up" in diagnosis["action"], diagnosis
     rack.follow_the_status(may_give_up=True)
+    # One command salvages the old rows of all disks of a machine (rule U3).
+    diagnosis = machine.wait_for(lambda: machine.status()["diagnosis"], lambda found: found and found["kind"] == "unsalvaged")
+    [[salvage]] = (way["steps"] for way in diagnosis["next"]["ways"])
+    assert sorted(salvage["paths"]) == [str(path / "store/old-copy-1") for path in paths[:old_count]]
+    machine.holdfast(*salvage["command"][1:], "--yes")
+    machine.wait_for(machine.findings, lambda findings: "unsalvaged" not in findings)
 
     s3 = machine.s3()
     assert_holds(s3, expected)

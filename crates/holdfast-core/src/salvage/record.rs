@@ -235,13 +235,17 @@ impl RecordTask {
         is_lacking && record.shown().is_some()
     }
 
-    /// The outcome for a record whose bucket accepts none. An object of a deleted bucket is reported, because members
-    /// that were restored from snapshots may have acknowledged it after that deletion (rule U5).
+    /// The outcome for a record whose bucket accepts none. An object of a deleted bucket is reported if it comes from
+    /// rows that were set aside, which have no contacts. Their history may have acknowledged it after that deletion
+    /// (rule U5).
     fn outcome_in_closed_bucket(&self, step: &ReplicaStep<'_>) -> SalvageOutcome {
+        if !self.offer.disk.contacts.is_empty() || self.offer.copy.record.shown().is_none() {
+            return SalvageOutcome::Unneeded;
+        }
         let (registry, id) = (step.buckets().registry(), self.offer.place.bucket);
         let bucket = (registry.bucket_by_id(id).cloned()).or_else(|| registry.past_buckets().remove(&id));
         bucket
-            .filter(|bucket| !bucket.name.starts_with('_') && self.offer.copy.record.shown().is_some())
+            .filter(|bucket| !bucket.name.starts_with('_'))
             .map_or(SalvageOutcome::Unneeded, |bucket| {
                 SalvageOutcome::Withheld(bucket.name.clone())
             })

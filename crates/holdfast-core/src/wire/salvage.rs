@@ -39,7 +39,8 @@ pub enum SalvageOffer {
 pub struct OldDisk {
     /// The last layout in which the disk was a member.
     pub layout: Arc<Layout>,
-    /// For each other member, a time at which the old disk was in use and heard from it, in Unix milliseconds.
+    /// For each other member, a time at which the old disk was in use and heard from it, in Unix milliseconds. Empty for
+    /// rows that were set aside.
     pub contacts: Vec<(NodeId, u64)>,
     /// Whether the salvaged disk is damaged. Damage can hide a row's deletion, and so expose a value from long before
     /// the times in `contacts`.
