@@ -113,6 +113,8 @@ def test_a_salvage_mends_small_bodies_and_clears_the_status(new_machine, work, i
     [erase] = steps(salvage(machine, *old_disks)[1], "erase")
     assert erase["paths"] == list(map(str, old_disks))
     assert repair(machine)[1]["next"]["ways"] == []
+    machine.holdfast("rb", "--all-versions", "hf://versioned", "--yes")
+    assert not steps(salvage(machine, *old_disks)[1], "erase"), "only the old disks have that bucket now"
 
 
 @pytest.mark.soak

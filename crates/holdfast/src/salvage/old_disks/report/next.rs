@@ -138,7 +138,8 @@ impl SalvageReport {
     /// Why the disks may still be needed, although the cluster can read all its objects.
     fn reason_to_keep(&self, disks: &[SourceDisk]) -> Option<&'static str> {
         let is_partly_read = |source: &SourceStore| source.rows().is_none() || !source.store.damage().is_empty();
-        if self.count(ObjectFinding::Withheld) > 0 {
+        let has_other_registry = (self.registry.as_ref()).is_none_or(|found| found.sentences().next().is_some());
+        if self.count(ObjectFinding::Withheld) > 0 || has_other_registry {
             Some("keep the old disks until you have checked that you miss nothing that was left out")
         } else if disks.iter().flat_map(SourceDisk::stores).any(is_partly_read) {
             Some(
