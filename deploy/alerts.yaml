@@ -58,6 +58,13 @@ groups:
         annotations:
           summary: "the clock is far from the last stored time, so nothing expires"
           do: "set the clock; if it is right, run `holdfast cluster accept-clock`"
+      - alert: HoldfastExpiryPaused
+        expr: max by (job) (holdfast_health_finding{kind="expiry_paused"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "a salvage may have brought back former lifecycle rules, so nothing expires"
+          do: "check the rules and locks, and run `holdfast cluster resume-expiry`"
       - alert: HoldfastClockOff
         expr: max by (job) (holdfast_health_finding{kind="clock_off"}) == 1
         for: 1m

@@ -25,6 +25,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastUnavailable": ({PUTS: "0+600", PUTS.replace("200", "503"): "0+60"}, 20),
     "HoldfastDiskFilling": ({'holdfast_disk_free_ratio{member="node-1"}': "0.09"}, 20),
     "HoldfastClockJumped": (found("clock_jumped"), 20),
+    "HoldfastExpiryPaused": (found("expiry_paused"), 20),
     "HoldfastClockOff": (found("clock_off"), 20),
     "HoldfastAbstains": ({'holdfast_soundness{state="unvouched"}': "1"}, 20),
     "HoldfastOwesForADay": ({'holdfast_hints_owed_seconds{member="node-1"}': "86000+60"}, 20),

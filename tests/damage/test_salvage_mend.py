@@ -1,6 +1,7 @@
 """`holdfast salvage` on a node's own store (rule R4), beyond the single faults of the matrix."""
 
 import json
+import shutil
 import subprocess
 
 import files
@@ -8,15 +9,15 @@ import pytest
 from bad_sectors import BadSectors
 from fixtures.cluster import until
 from fixtures.machine import contents
-from ledger import body_of, marked
+from ledger import PLAIN, body_of, marked
 
 pytestmark = pytest.mark.soak
 
 
 def salvage(rig, *arguments):
-    """The exit code and the report."""
+    """The exit code and the last report."""
     done = rig.first.holdfast("salvage", *arguments, "--json", check=False)
-    return done.returncode, json.loads(done.stdout or done.stderr)
+    return done.returncode, json.loads((done.stdout or done.stderr).splitlines()[-1])
 
 
 def place_of_body(rig, journal, name):
@@ -53,9 +54,12 @@ def test_a_failing_disk_is_saved_to_another_without_a_write_to_it(new_rig):
     code, report = salvage(rig, source, "--to", disk)
     assert code == 0 and "was corrected" in report["damage"][0]["what"], report
     assert contents(source) == before
-    assert salvage(rig, source, "--to", disk)[0] == 2
+    copied = contents(disk)
+    assert salvage(rig, source, "--to", disk) == (code, report) and contents(disk) == copied
     rig.start()
     assert_everything_is_served(rig)
+    rig.end("stopped")
+    assert salvage(rig, source, "--to", disk)[0] == 2
 
 
 def test_an_unreadable_identity_file_is_saved_by_its_copy(new_rig):
@@ -116,6 +120,70 @@ def test_a_cluster_whose_members_are_all_damaged_gets_its_buckets_and_objects_ba
     # The report's last step, which the cluster refuses until it knows that every refill is stuck.
     until(lambda: "--give-up" in rig.first.holdfast("cluster", "status", check=False).stdout)
     until(lambda: rig.first.holdfast("recover", "--give-up", "--yes", check=False).returncode == 0)
+    rig.wait_until_healthy()
+    for host in rig.hosts:
+        assert_everything_is_served(rig, host)
+
+
+def test_one_command_mends_all_disks_of_a_machine(new_rig):
+    """Six short journals took six commands, and the status then said that the disks were emptied."""
+    rig = new_rig("six-disks")
+    rig.load("stopped")
+    rig.start()
+    rig.first.holdfast("bucket", "set", PLAIN, "--expire", "30d", "--yes")
+    rig.end("stopped")
+    for disk in rig.disks():
+        (journal,) = files.KINDS["journal"](disk)
+        files.flip_bit(journal, len(files.content(journal)) - 20)
+    rig.launch()
+    until(lambda: "--as-last-copy" in rig.first.holdfast("cluster", "status", check=False).stdout, 180)
+    rig.end("stopped")
+    code, refusal = salvage(rig, *rig.disks(), "--as-last-copy")
+    (step,) = refusal["next"]["ways"][0]["steps"]
+    assert (code, step["paths"]) == (2, list(map(str, rig.disks())))
+    code, report = salvage(rig, *step["command"][2:])
+    assert code == 6 and report["next"]["ways"][0]["steps"][0]["paths"] == step["paths"]
+    assert salvage(rig, *step["command"][2:]) == (code, report)
+    rig.launch()
+
+    def status():
+        text = rig.first.holdfast("cluster", "status", "--details", check=False).stdout
+        assert "emptied" not in text
+        return text
+
+    until(lambda: "after the salvage" in status(), 180)
+    until(lambda: rig.first.holdfast("recover", "--give-up", "--yes", check=False).returncode == 0)
+    until(lambda: "resume-expiry" in status(), 180)
+    until(lambda: rig.first.holdfast("cluster", "resume-expiry", check=False).returncode == 0)
+    rig.wait_until_healthy()
+    assert_everything_is_served(rig)
+
+
+def test_members_that_gave_up_without_a_registry_get_it_back(new_rig):
+    """Two members set their rows aside, and the third lost its disk. After giving up, `--as-last-copy` saved no object."""
+    rig = new_rig("three-nodes")
+    rig.load("stopped")
+    damaged, (emptied,) = rig.disks("a") + rig.disks("b"), rig.disks("c")
+    for disk in damaged:
+        (journal,) = files.KINDS["journal"](disk)
+        files.flip_bit(journal, place_of_body(rig, journal, "small-third"))
+    shutil.rmtree(emptied / "store")
+    for host in rig.hosts:
+        rig.launch(host, *["--disk-lost=fill"] * (host == "c"))
+    until(lambda: rig.first.holdfast("recover", "--give-up", "--accept-empty-registry", "--yes", check=False).returncode == 0, 180)
+    until(lambda: all(rig.has_started(host) for host in rig.hosts))
+    rig.end("stopped")
+    before = contents(emptied)
+    assert salvage(rig, emptied, "--as-last-copy", "--yes")[0] == 0 and contents(emptied) == before
+    for disk in damaged:
+        code, report = salvage(rig, disk, "--as-last-copy", "--yes")
+        assert code == 6 and report["saved_objects"] > 0, report
+    for host in rig.hosts:
+        rig.launch(host)
+    until(lambda: rig.first.holdfast("recover", "--give-up", "--yes", check=False).returncode == 0, 180)
+    until(lambda: all(rig.has_started(host) for host in rig.hosts))
+    for host, disk in zip("ab", damaged, strict=True):
+        rig.machines[host].holdfast("salvage", disk / "store/old-copy-1", "--yes", check=False)
     rig.wait_until_healthy()
     for host in rig.hosts:
         assert_everything_is_served(rig, host)

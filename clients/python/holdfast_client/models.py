@@ -1955,6 +1955,12 @@ class RestoredBucket(TypedDict):
     warnings: list[str]
 
 
+class ResumedExpiry(TypedDict):
+    """Expiry is not paused any more"""
+    status: Success
+    was_paused: bool
+
+
 RewindAction: TypeAlias = Literal["restore", "undelete", "delete"]
 
 

@@ -601,6 +601,14 @@ class Operations(Transport):
         """
         return self._json(Request("POST", "/v1/cluster/recovery", json=body))
 
+    def resume_expiry(self) -> models.ResumedExpiry:
+        """Resume expiry after a salvage
+
+        Ends the finding `expiry_paused`. Objects and audit records then expire by the rules that the salvage has saved. Needs an
+        operator.
+        """
+        return self._json(Request("POST", "/v1/cluster/resume-expiry"))
+
     def follow_cluster(self) -> Response:
         """Watch the whole cluster
 

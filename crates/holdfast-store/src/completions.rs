@@ -130,17 +130,6 @@ impl StoreFailure {
             io::Error::other(self)
         }
     }
-
-    /// Advice for the operator on how to recover from this failure.
-    #[must_use]
-    pub const fn advice(&self) -> &'static str {
-        if self.comes_again {
-            "if the disk is full, free some space and restart the node; otherwise a file of its store is damaged: check the \
-             disk, and run `holdfast salvage` on the data directory"
-        } else {
-            "check the disk and the kernel log, then restart the node"
-        }
-    }
 }
 
 /// Ignores all completions. It serves an engine of which only the rows are used.

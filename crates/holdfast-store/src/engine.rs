@@ -110,7 +110,7 @@ impl Engine {
         let opened = open_despite_damage(directory, &options, || {
             Self::assemble(directory, &options, Arc::clone(&completions))
         });
-        opened.map_err(|error| error.or_disk_full(|| full_device(directory)).of_store(directory))
+        opened.map_err(|error| error.or_disk_full(|| full_device(directory)))
     }
 
     fn assemble(directory: &Path, options: &Options, completions: Arc<dyn Completions>) -> Result<Self, OpenError> {

@@ -158,8 +158,7 @@ pub(crate) fn copy_rows(new: &RowStore, id: KeyspaceId, rows: impl Iterator<Item
 /// Moves the rows into a new directory `old-copy-N` (step 3), and returns its path. The directory is synced before the
 /// move, or a power cut could leave the rows without a name.
 pub(crate) fn move_rows(disk: &Disk, home: &Path, format: StoreFormat) -> io::Result<PathBuf> {
-    let latest = old_copies(home)?.first().map_or(0, |(number, _)| *number);
-    let aside = home.join(format!("{OLD_COPY_PREFIX}{}", latest.saturating_add(1)));
+    let aside = next_old_copy(home)?;
     for directory in [&home.join("rows"), &aside, &aside.join("segments")] {
         ensure_dir(disk, directory)?;
     }
@@ -171,6 +170,12 @@ pub(crate) fn move_rows(disk: &Disk, home: &Path, format: StoreFormat) -> io::Re
     disk.rename(&home.join("rows"), &aside.join("rows"))?;
     sync()?;
     Ok(aside)
+}
+
+/// The directory into which [`move_rows`] will move the rows.
+pub(crate) fn next_old_copy(home: &Path) -> io::Result<PathBuf> {
+    let latest = old_copies(home)?.first().map_or(0, |(number, _)| *number);
+    Ok(home.join(format!("{OLD_COPY_PREFIX}{}", latest.saturating_add(1))))
 }
 
 pub(crate) fn ensure_dir(disk: &Disk, path: &Path) -> io::Result<()> {

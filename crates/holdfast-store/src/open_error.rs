@@ -1,4 +1,4 @@
-//! Why a data directory cannot be opened, with advice for the operator.
+//! Why a data directory cannot be opened.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,12 +29,7 @@ pub enum OpenError {
     },
     /// A file of the store is missing or corrupt in a way that no crash explains.
     #[error("{} is damaged: {what}", .path.display())]
-    Damaged {
-        path: PathBuf,
-        what: String,
-        /// The directory of the whole store, for the advice to the operator.
-        store: PathBuf,
-    },
+    Damaged { path: PathBuf, what: String },
     /// The rows on a metadata device cannot be used, or the rows cannot be moved between devices.
     #[error("the metadata in {} {fault}", .path.display())]
     Metadata { path: PathBuf, fault: MetadataFault },
@@ -81,34 +76,6 @@ impl MetadataFault {
             fault: self,
         }
     }
-
-    const fn advice(self) -> &'static str {
-        match self {
-            Self::NotConfigured => "set --metadata to the parent of that directory, or to `off` to move them back",
-            Self::Missing => {
-                "mount the metadata device, and start the server with --metadata; only if the device is lost, mount an \
-                 empty one and start once with --disk-lost=fill, which brings back nothing on a single machine"
-            }
-            Self::Foreign => "give that directory the name in its file OWNER, or move it away",
-            Self::Undated => {
-                "start once with --disk-lost=fill, which keeps them; a device that was restored from a snapshot then \
-                 serves its old state"
-            }
-            Self::Unlinked => {
-                "mount the metadata device, leave only the current directory of this member on it, and start the server \
-                 with --metadata; if that directory has no file OWNER either, write METADATA as the manual's page on \
-                 metadata devices shows"
-            }
-            Self::Older => {
-                "mount the current metadata device; only if there is no newer one, start once with --disk-lost=fill"
-            }
-            Self::Newer => {
-                "mount the current data disk; only if there is no newer one, start once with --disk-lost=fill, or with \
-                 --disk-lost=give-up if more disks are old than the cluster can lose"
-            }
-            Self::NoRoom => "make room there, or choose another --metadata; `off` keeps them on the data disks",
-        }
-    }
 }
 
 impl OpenError {
@@ -127,20 +94,6 @@ impl OpenError {
         Self::Damaged {
             path: path.to_path_buf(),
             what: what.into(),
-            store: path.to_path_buf(),
-        }
-    }
-
-    /// Adds the directory of the whole store to a `Damaged` error, because the code that raised it may know only one
-    /// file.
-    pub(crate) fn of_store(self, directory: &Path) -> Self {
-        match self {
-            Self::Damaged { path, what, .. } => Self::Damaged {
-                path,
-                what,
-                store: directory.to_path_buf(),
-            },
-            other => other,
         }
     }
 
@@ -192,46 +145,4 @@ pub(crate) fn read_twice<T>(path: &Path, read: impl Fn() -> io::Result<T>) -> Re
         _ if is_unreadable(&error) => OpenError::damaged(path, format!("it cannot be read ({error})")),
         _ => OpenError::from_io(path, error),
     })
-}
-
-impl OpenError {
-    /// Advice for the operator on how to make the store open.
-    #[must_use]
-    pub fn advice(&self) -> String {
-        match self {
-            Self::PermissionDenied { .. } => {
-                "make it writable for the user that runs Holdfast, or choose another data directory".to_owned()
-            }
-            Self::NotADirectory { .. } => "choose a data directory that exists or can be created".to_owned(),
-            Self::Locked { .. } => "stop that process first, or give this one a data directory of its own".to_owned(),
-            Self::NewerFormat { .. } => "run that version or a later one".to_owned(),
-            Self::Damaged { store, .. } => format!(
-                "check the disk, and run `holdfast salvage {}`, which saves what is intact",
-                store.parent().unwrap_or(store).display()
-            ),
-            Self::Metadata { fault, .. } => fault.advice().to_owned(),
-            Self::DiskFull { .. } => "free some space on it".to_owned(),
-            Self::Io { .. } => {
-                "check the disk and its mount (`dmesg`), then restart the node. If the disk is failing, \
-                                copy the data directory to another one; `holdfast salvage` can skip what is unreadable"
-                    .to_owned()
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn advice_names_real_places() {
-        let damaged = OpenError::damaged(Path::new("/srv/store/rows"), "a file is missing");
-        let damaged = damaged.of_store(Path::new("/srv/store"));
-        assert_eq!(damaged.to_string(), "/srv/store/rows is damaged: a file is missing");
-        assert_eq!(
-            damaged.advice(),
-            "check the disk, and run `holdfast salvage /srv`, which saves what is intact"
-        );
-    }
 }

@@ -207,6 +207,7 @@ handlers! {
     cluster::chord::table,
     cluster::chord::lookup,
     cluster::clock::accept,
+    cluster::clock::resume_expiry,
     cluster::events::follow,
     cluster::free_space::begin,
     cluster::health::live,

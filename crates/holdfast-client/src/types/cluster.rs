@@ -311,6 +311,15 @@ pub struct AcceptedClock {
     pub time: String,
 }
 
+/// Expiry is not paused any more
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ResumedExpiry {
+    pub status: Success,
+    /// Whether a salvage had paused expiry until this request
+    pub was_paused: bool,
+}
+
 /// The node has begun to free space
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

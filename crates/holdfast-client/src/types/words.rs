@@ -55,6 +55,7 @@ pub fn finding_kinds() -> Object {
         "empty_slots",
         "clock_off",
         "clock_jumped",
+        "expiry_paused",
         "vault_refused",
         "vault_sealed",
         "vault_unreachable",

@@ -5,24 +5,29 @@
 //! their key. A write of which all rows are lost leaves no trace here.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::ToString;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::registry::Registry;
+use crate::registry::{Registry, RegistryEntry, StoredSetting};
 use crate::replica::buckets::read_entry;
 use crate::replica::disk::identity::IDENTITY_KEY;
+use crate::replica::old_records::OldRows;
 use crate::replica::rows::counts::count_key;
 use crate::replica::rows::held::Held;
 use crate::replica::rows::versions::rebuild::corrections;
 use crate::replica::scan_skipping_corruption::END;
-use crate::types::ids::{BucketId, ObjectKey, Partition, SYSTEM_BUCKET, Tick};
-use crate::types::old_copy::ROLLED_BACK_KEY;
-use crate::types::paxos::{AcceptorState, round_tick};
+use crate::trusted_time::EXPIRY_PAUSE_SETTING;
+use crate::types::content::{BodyForm, Content, Revision, SiblingKind};
+use crate::types::ids::{BucketId, ObjectKey, Partition, RequestId, SYSTEM_BUCKET, Tick};
+use crate::types::old_copy::{LAST_COPY_KEY, ROLLED_BACK_KEY};
+use crate::types::paxos::{AcceptorState, round_dot, round_tick};
 use crate::types::place::{BUCKET_PREFIX_BYTES, Place, after_key};
-use crate::types::record::Record;
+use crate::types::record::{Record, Sibling};
 use crate::types::storage::{Batch, ReadError, Space, Storage, Visit};
-use crate::wire::format::record::decode_row;
-use crate::wire::format::rows::{decode, encode, encode_counts};
+use crate::wire::format::record::{bytes_digest, decode_row, encode_row};
+use crate::wire::format::rows::{decode, encode, encode_counts, encode_entry};
 use crate::wire::request::ObjectCount;
 
 /// The most rows that the reconciliation holds in memory at once. A body row has up to 32 KiB.
@@ -30,12 +35,9 @@ const PAGE_ROWS: usize = 256;
 
 #[derive(Default)]
 pub struct Reconciled {
-    pub registry: Registry,
-    /// The objects and versions of each bucket that have survived the salvage.
-    pub counts: BTreeMap<BucketId, ObjectCount>,
-    /// Keys whose record names a body that is gone. They fail to read, or they were deleted. In the system bucket
-    /// their records are removed, because an unreadable entry would keep the whole registry in doubt.
-    pub without_body: BTreeSet<ObjectKey>,
+    /// Keys of the registry whose record named a body that is gone. Their records are removed, because an unreadable
+    /// entry would keep the whole registry in doubt.
+    pub lost_entries: BTreeSet<ObjectKey>,
     /// Keys whose latest record did not survive the damage. They are now missing, or have an earlier value.
     pub without_record: BTreeSet<ObjectKey>,
 }
@@ -46,9 +48,21 @@ pub fn written_ms(row: &[u8]) -> Option<u64> {
     decode_row(row).ok().map(|(_, record)| record.tick_max().millis())
 }
 
+/// Whether no node has started on these rows since they were reconciled.
+#[must_use]
+pub fn is_unstarted(rows: &dyn OldRows) -> bool {
+    rows.row(Space::Meta, IDENTITY_KEY) == Ok(None)
+}
+
 /// Reconciles rows that have all passed their checksums. No node may be running on them.
-pub fn reconcile(storage: &mut dyn Storage) -> Result<Reconciled, ReadError> {
-    let mut found = Reconciled::default();
+///
+/// `pause_ms` is asked with the saved registry. If it returns the present time, expiry is paused (rule U6).
+pub fn reconcile(
+    storage: &mut dyn Storage,
+    is_last_copy: bool,
+    pause_ms: &dyn Fn(&Registry) -> Option<u64>,
+) -> Result<Reconciled, ReadError> {
+    let (mut found, mut registry, mut registry_place) = (Reconciled::default(), Registry::default(), None);
     let mut counts: BTreeMap<(Partition, BucketId), ObjectCount> = BTreeMap::new();
     let mut last_indexed = None;
     let mut correct_index = |storage: &dyn Storage, place: &Place| {
@@ -60,15 +74,15 @@ pub fn reconcile(storage: &mut dyn Storage) -> Result<Reconciled, ReadError> {
         let (Some((place, _)), Ok((_, record))) = (Place::parse(key), decode_row(row)) else {
             return Ok(Batch::default());
         };
-        if !has_bodies(storage, &place, &record)? {
-            found.without_body.insert(place.object_key());
-            if place.bucket == SYSTEM_BUCKET {
+        if place.bucket == SYSTEM_BUCKET {
+            if !has_bodies(storage, &place, &record)? {
+                found.lost_entries.insert(place.object_key());
                 return Ok(removal(Space::Rows, key));
             }
-        } else if place.bucket == SYSTEM_BUCKET
-            && let Some(Some((entry, _))) = read_entry(key, row, storage)
-        {
-            entry.apply_to(&mut found.registry);
+            if let Some(Some((entry, _))) = read_entry(key, row, storage) {
+                entry.apply_to(&mut registry);
+                registry_place = Some(place.clone());
+            }
         }
         let size = record.visible().map(|sibling| sibling.content.size);
         counts.entry((place.partition, place.bucket)).or_default().add(size);
@@ -77,6 +91,10 @@ pub fn reconcile(storage: &mut dyn Storage) -> Result<Reconciled, ReadError> {
         }
         correct_index(storage, &place)
     })?;
+    if let Some((place, now_ms)) = registry_place.zip(pause_ms(&registry)) {
+        let count = counts.entry((place.partition, SYSTEM_BUCKET)).or_default();
+        pause_expiry(storage, place, now_ms, count)?;
+    }
     rewrite(storage, Space::Versions, &mut |storage, key, _| {
         Place::parse_tagged(key).map_or(Ok(Batch::default()), |(place, _)| correct_index(storage, &place))
     })?;
@@ -113,14 +131,56 @@ pub fn reconcile(storage: &mut dyn Storage) -> Result<Reconciled, ReadError> {
     let mut batch = Batch::default();
     for ((partition, bucket), count) in counts {
         batch.put(Space::Counts, count_key(partition, bucket), encode_counts(count));
-        *found.counts.entry(bucket).or_default() += count;
     }
     // Delete the identity: the disk has lost writes of its actor, so it must go on under a new one (rule D2).
     for key in [IDENTITY_KEY, ROLLED_BACK_KEY] {
         batch.remove(Space::Meta, key.to_vec());
     }
+    if is_last_copy {
+        batch.put(Space::Meta, LAST_COPY_KEY.to_vec(), Bytes::new());
+    }
     storage.write(batch);
     Ok(found)
+}
+
+/// Writes the setting that pauses expiry, as a round would, into the shard of `neighbour`, which is any row of the
+/// registry. The pause then takes effect together with the saved rules, and spreads to other members with them.
+fn pause_expiry(
+    storage: &mut dyn Storage,
+    neighbour: Place,
+    now_ms: u64,
+    count: &mut ObjectCount,
+) -> Result<(), ReadError> {
+    let entry = RegistryEntry::Setting(StoredSetting {
+        name: EXPIRY_PAUSE_SETTING.into(),
+        value: Some(now_ms.to_string().into()),
+    });
+    let key = entry.row_key();
+    let (place, body) = (Place { key, ..neighbour }, encode_entry(&entry));
+    let row = storage.get(Space::Rows, &place.row_key())?;
+    let (local, mut record) = row.and_then(|row| decode_row(row).ok()).unwrap_or_default();
+    if let Some(replaced) = record.visible() {
+        count.objects -= 1;
+        count.bytes -= replaced.content.size;
+    }
+    let dot = round_dot(Tick::from_millis(now_ms).max(record.tick_max().next()));
+    let (digest, length) = (bytes_digest(&body).0, body.len() as u32);
+    let content = Content {
+        kind: SiblingKind::Value,
+        size: length.into(),
+        etag: format!("{:032x}", u128::from_be_bytes(digest)),
+        headers: Vec::new(),
+        body: BodyForm::Inline { length, digest },
+        revision: Revision::default(),
+    };
+    count.add(Some(content.size));
+    let (seen, request) = (record.context().clone(), RequestId(u128::from_be_bytes(digest)));
+    record.put(&seen, Sibling { dot, request, content });
+    let mut batch = Batch::default();
+    batch.put(Space::Rows, place.row_key(), encode_row(local, &record));
+    batch.put(Space::Bodies, place.body_key(dot), body);
+    storage.write(batch);
+    Ok(())
 }
 
 /// Lowers an acceptor state's committed tick to that of the surviving record. The acceptor would otherwise refuse

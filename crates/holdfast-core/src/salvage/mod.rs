@@ -4,6 +4,7 @@
 //! to a node. Each offer becomes one operation of `inquiry.rs`. `record.rs` decides whether a record is restored,
 //! `chunk.rs` which pieces are wanted, and `supply.rs` stores those. The last two count pieces with `census.rs`.
 //! `earlier.rs` decides which object may replace one whose data are lost.
+//! `inventory.rs` says what a node will serve from the rows of one store.
 //!
 //! Every request to a member is one that release 0.4.0 answers, so a salvage needs no format level.
 
@@ -11,6 +12,7 @@ mod census;
 mod chunk;
 mod earlier;
 mod inquiry;
+mod inventory;
 mod old_disks;
 mod record;
 mod supply;
@@ -23,6 +25,7 @@ use crate::wire::salvage::{SalvageOffer, SalvageOutcome};
 
 pub use crate::replica::old_records::OldRows;
 pub use earlier::earlier_object;
+pub use inventory::{Inventory, KeyJudge, LostBucket, is_hidden_bucket, registry_of, shares_bucket};
 pub use old_disks::{OldRecordWalk, OldSource, chunks_of, layout_of};
 
 pub(crate) fn spawn(step: &mut ReplicaStep<'_>, token: ClientToken, offer: SalvageOffer) {

@@ -11,6 +11,9 @@ use crate::types::storage::Space;
 /// The key of a [`Space::Meta`] row that exists until a rolled-back disk is refilled. The store creates it empty.
 pub const ROLLED_BACK_KEY: &[u8] = b"rolled-back";
 
+/// The key of an empty [`Space::Meta`] row that exists from `holdfast salvage --as-last-copy` until the refill has ended.
+pub const LAST_COPY_KEY: &[u8] = b"last-copy";
+
 /// The data that stays in use when a disk proves to be an old copy.
 #[derive(Clone, Copy, Debug)]
 pub struct KeptData {

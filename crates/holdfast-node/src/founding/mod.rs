@@ -107,10 +107,7 @@ impl FoundingError {
         match self {
             Self::Identity(error) => error.advice(),
             Self::Settings(error) => error.advice(),
-            Self::Refused(_) => {
-                "correct the settings of this node; if it was a member before, restore `identity` from a backup into \
-                 its data directory, and start it once with --disk-lost=fill"
-            }
+            Self::Refused(_) => "correct the settings of this node",
             Self::Founder(_) => "check --join and --token: both must belong to the same cluster",
             Self::Authority(_) | Self::Credentials(_) | Self::Randomness(_) => {
                 "try again, and report this as a bug if it happens again"

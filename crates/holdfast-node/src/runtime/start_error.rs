@@ -1,4 +1,4 @@
-//! Why a node did not start, and what the operator can do about it.
+//! Why a node did not start.
 
 use std::path::PathBuf;
 
@@ -56,35 +56,5 @@ impl StartError {
             Self::Store(holdfast_store::OpenError::DiskFull { .. })
                 | Self::Sync(StoreFailure { is_disk_full: true, .. })
         )
-    }
-
-    /// What the operator should do about this error.
-    #[must_use]
-    pub fn advice(&self) -> String {
-        match self {
-            Self::Store(error) => return error.advice(),
-            Self::Identity(error) => error.advice(),
-            Self::ClusterFile(error) => error.advice(),
-            Self::Credentials(error) => error.advice(),
-            Self::StoreMissing(_) => {
-                "mount its disk; only if that disk is lost, start this node once with --disk-lost=fill: it is \
-                 refilled from the other nodes"
-            }
-            Self::NodeState => {
-                "check the disk, and run `holdfast salvage` on the data directory, which saves what is intact"
-            }
-            Self::Sync(failure) => failure.advice(),
-            Self::Removed => {
-                "disable its service, and keep its data directory for `holdfast salvage OLD_DISK` until the cluster is \
-                 healthy. To use this machine again, move the data directory away and start with --join and a token \
-                 from `holdfast cluster token`"
-            }
-            Self::NodePort(_) => "start this node again",
-            Self::Gossip { .. } => {
-                "stop what listens there (see `ss -lunp`), or choose another port with --node-bind: a node needs its \
-                 node port for both TCP and UDP"
-            }
-        }
-        .to_owned()
     }
 }

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use holdfast_core::gossip::CLOCK_OFF_MS;
-use holdfast_core::trusted_time::{TIME_SETTING, TimeVerdict, TrustedTime};
+use holdfast_core::trusted_time::{EXPIRY_PAUSE_SETTING, TIME_SETTING, TimeVerdict, TrustedTime};
 use holdfast_core::types::planted::Planted;
 use holdfast_node::clock::unix_ms;
 use http::StatusCode;
@@ -35,8 +35,11 @@ impl Backend {
             && HostClocks::of(&view, &layout).most_are(|distance_ms| distance_ms <= CLOCK_OFF_MS)
     }
 
-    /// The time in Unix milliseconds, if jobs may delete by it.
+    /// The time in Unix milliseconds, if jobs may delete by it. They may not while a salvage has paused expiry (rule U6).
     pub(crate) fn trusted_clock_ms(&self) -> Option<u64> {
+        if self.client.registry().setting(EXPIRY_PAUSE_SETTING).is_some() {
+            return None;
+        }
         let (stored, now_ms) = (stored_ms(self.client.registry().setting(TIME_SETTING)), unix_ms());
         let is_trusted = TimeVerdict::of(stored, now_ms).is_trusted() && self.is_clock_agreed();
         (is_trusted || self.client.is_planted(Planted::OwnClockTrusted)).then_some(now_ms)

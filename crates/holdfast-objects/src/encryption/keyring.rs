@@ -37,7 +37,7 @@ pub(crate) const MASTER_KEY: &str = "master-key";
 /// Most cluster keys, of which each replacement of the master key adds one. More would not fit into one setting.
 const CLUSTER_KEYS_MAX: usize = 700;
 /// The placeholder for a cluster key whose master key was lost.
-const GIVEN_UP: SecretKey = [0; 32];
+pub(super) const GIVEN_UP: SecretKey = [0; 32];
 /// Begins the salt of a named key that refuses unsigned reads. Keys of release 0.2.0 lack it.
 pub(crate) const SIGNED_ONLY: &str = "signed ";
 /// The setting that exists if the default named key `aws/s3` refuses unsigned reads. That key has no row of its own.

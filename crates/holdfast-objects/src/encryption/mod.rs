@@ -15,6 +15,7 @@ pub mod key_report;
 pub mod keyring;
 mod master_key;
 pub(crate) mod object_key;
+pub mod saved_keys;
 #[cfg(test)]
 mod tests;
 pub mod vault;

@@ -158,13 +158,9 @@ impl BodyKey {
         let parent = match encryption {
             Encryption::CustomerKey(key) => key.0,
             Encryption::ClusterKey => keyring.numbered(number).await?,
-            Encryption::NamedKey { id, .. } => derive(
-                &keyring.numbered(number).await?,
-                "named",
-                keyring.salt(id).await?.as_bytes(),
-            ),
+            Encryption::NamedKey { id, .. } => named_key(&keyring.numbered(number).await?, &keyring.salt(id).await?),
         };
-        let key = derive(&parent, "object", recipe.as_bytes());
+        let key = body_key(&parent, recipe);
         let headers = recipe.headers(encryption, check_of(&key));
         let etag_key = (!matches!(encryption, Encryption::ClusterKey)).then(|| match object {
             Some(object) => {
@@ -219,6 +215,14 @@ impl BodyKey {
     }
 }
 
-fn check_of(key: &SecretKey) -> blake3::Hash {
+pub(super) fn named_key(cluster_key: &SecretKey, salt: &str) -> SecretKey {
+    derive(cluster_key, "named", salt.as_bytes())
+}
+
+pub(super) fn body_key(parent: &SecretKey, recipe: &KeyRecipe<'_>) -> SecretKey {
+    derive(parent, "object", recipe.as_bytes())
+}
+
+pub(super) fn check_of(key: &SecretKey) -> blake3::Hash {
     derive(key, "check", &[]).into()
 }

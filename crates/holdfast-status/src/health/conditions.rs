@@ -26,6 +26,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.unreachable_members());
         findings.extend(self.stalled_disks());
         findings.extend(self.clock_jump());
+        findings.extend(self.expiry_pause());
         findings.extend(self.event_findings());
         findings.extend(self.audit_findings());
         findings.extend(self.master_key_findings());
@@ -37,6 +38,18 @@ impl ClusterHealth<'_> {
         findings.extend(self.expiring_past_keys());
         findings.extend(self.lagging_replications());
         findings
+    }
+
+    /// Reports the pause from one member's condition, because all take it from the registry (rule U6).
+    fn expiry_pause(&self) -> Option<HealthFinding> {
+        let (_, pause) = *self.raised(FindingKind::ExpiryPaused).first()?;
+        let buckets = match pause.detail.as_str() {
+            "" => String::new(),
+            names => format!(" These buckets have rules: {names}."),
+        };
+        Some(FindingKind::ExpiryPaused.says(format!(
+            "A salvage may have brought back former lifecycle rules, so nothing expires.{buckets}"
+        )))
     }
 
     /// The members that are up and have raised a condition of this kind, this node included.

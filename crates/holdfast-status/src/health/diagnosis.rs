@@ -256,6 +256,7 @@ const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
         Kind::DiskStalled => "Requests may be slow, and the disk may be about to fail.",
         Kind::ClockOff => "Signed requests may be refused there, and deletions free no space.",
         Kind::ClockJumped => "Accepting a wrong time would expire objects and end locks early.",
+        Kind::ExpiryPaused => "Resuming with a rule that was removed before would delete objects.",
         Kind::EventQueueFull | Kind::EventsWaiting => "No event is lost, but a full queue refuses writes.",
         Kind::AuditFailing | Kind::AuditDropped => "The log may miss requests.",
         Kind::ReplicationBehind => "Losing this cluster would lose the writes that were not sent.",

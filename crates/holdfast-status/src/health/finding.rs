@@ -7,6 +7,7 @@ use holdfast_client::types::cluster::HealthVerdict;
 use holdfast_objects::encryption::vault::{MASTER_KEY_FORGOTTEN, VAULT_REFUSED, VAULT_SEALED, VAULT_UNREACHABLE};
 use holdfast_objects::features::audit::{AUDIT_DROPPED, AUDIT_FAILING};
 use holdfast_objects::features::events::{EVENT_QUEUE_FULL, EVENTS_WAITING};
+use holdfast_objects::features::expiry::pause::EXPIRY_PAUSED;
 use holdfast_objects::features::imports::{IMPORT_OUTDATED, IMPORT_STALLED};
 use holdfast_objects::features::past_keys::PAST_KEY_EXPIRING;
 use holdfast_objects::features::replication::REPLICATION_BEHIND;
@@ -70,6 +71,7 @@ pub enum FindingKind {
     EmptySlots,
     ClockOff,
     ClockJumped,
+    ExpiryPaused,
     VaultRefused,
     VaultSealed,
     VaultUnreachable,
@@ -138,6 +140,7 @@ impl FindingKind {
         Self::EmptySlots,
         Self::ClockOff,
         Self::ClockJumped,
+        Self::ExpiryPaused,
         Self::VaultRefused,
         Self::VaultSealed,
         Self::VaultUnreachable,
@@ -215,6 +218,7 @@ impl FindingKind {
             Self::Unsalvaged => "unsalvaged",
             Self::ClockOff => "clock_off",
             Self::ClockJumped => CLOCK_JUMPED,
+            Self::ExpiryPaused => EXPIRY_PAUSED,
             Self::Maintenance => "maintenance",
             Self::CopiesMissing => "copies_missing",
             Self::CatchingUp => "catching_up",
@@ -288,7 +292,7 @@ impl FindingKind {
             Self::Refilling => "A disk is being refilled.",
             Self::Unsalvaged => "Old records wait for a salvage.",
             Self::ClockOff => "A clock is wrong.",
-            Self::ClockJumped => "Expiry is paused.",
+            Self::ClockJumped | Self::ExpiryPaused => "Expiry is paused.",
             Self::EventQueueFull => "An event queue is full.",
             Self::Maintenance => "Maintenance is under way.",
             Self::Changing => "A change is under way.",
@@ -399,6 +403,7 @@ impl FindingKind {
             | Self::DeletionRefused
             | Self::EventQueueFull
             | Self::ClockJumped
+            | Self::ExpiryPaused
             | Self::WitnessFull
             | Self::ClockOff => HealthVerdict::Degraded,
             _ => HealthVerdict::Ok,
@@ -442,6 +447,7 @@ impl FindingKind {
             Self::EmptySlots => "a code has more fragments than there are disks",
             Self::ClockOff => "a clock is 10 s from the others",
             Self::ClockJumped => "a clock is three days from the last stored time",
+            Self::ExpiryPaused => "a salvage may have brought back former lifecycle rules, or lost locks",
             Self::EventQueueFull => {
                 "a bucket refuses writes, because [too many events wait](../use/events.md#when-a-receiver-fails)"
             }

@@ -22,6 +22,7 @@ impl ClusterHealth<'_> {
                 format!(": {}", progress_text(progress.percent, progress.left_s))
             });
             let cause = match (self.is_rolled_back(member), self.has_disks()) {
+                _ if self.is_last_copy(member) => "was salvaged",
                 (true, _) => "was an old copy or damaged",
                 (false, true) => "was emptied",
                 (false, false) => "lost its disk",
@@ -83,6 +84,10 @@ impl ClusterHealth<'_> {
         })
     }
 
+    fn is_last_copy(&self, member: &MemberStatus) -> bool {
+        self.reports.get(&member.id).is_some_and(|report| report.is_last_copy)
+    }
+
     pub(super) fn is_rolled_back(&self, member: &MemberStatus) -> bool {
         self.reports.get(&member.id).is_some_and(|report| report.is_rolled_back)
     }
@@ -97,6 +102,8 @@ impl ClusterHealth<'_> {
     pub(super) fn stuck_refill_text(&self, stuck: &[&MemberStatus]) -> String {
         let cause = if stuck.iter().all(|member| self.is_rolled_back(member)) {
             "went back to an earlier state or had damaged records"
+        } else if stuck.iter().any(|member| self.is_last_copy(member)) {
+            "may lack writes after the salvage"
         } else {
             "lost data"
         };

@@ -34,6 +34,7 @@ impl FindingKind {
                     .otherwise([salvage])
                     .otherwise([Step::RestoreObjects]);
             }
+            Self::ExpiryPaused => return Advice::first([Step::ResumeExpiry]),
             Self::NodeDown => {
                 return by_hand(
                     "bring_back",

@@ -68,6 +68,7 @@ pub(super) enum Step {
     AddSpares(Vec<String>),
     BackUp,
     Repair,
+    ResumeExpiry,
     SalvageOldDisk,
     /// Mend the store of a single node at this path.
     Mend(String),
@@ -180,6 +181,8 @@ impl From<Step> for AdviceStep {
                 "make a backup".clone_into(&mut step.text);
                 step
             }
+            Step::ResumeExpiry => Self::run("resume_expiry", ["cluster", "resume-expiry"])
+                .followed_by(" once you have checked the lifecycle rules and locks"),
             Step::Repair => Self::run("repair", ["repair"]),
             Step::SalvageOldDisk => Self::run("salvage", ["salvage", "OLD_DISK"]),
             Step::Mend(path) => Self::run("salvage", ["salvage", &path]).of_paths([path]),

@@ -11,6 +11,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::features::backup::history::BackupHistory;
+use holdfast_objects::features::expiry::pause;
 use holdfast_objects::server::{CertificateValidity, ClusterView, MemberStatus, NodeControl, NodeRuntime, Operator};
 
 use super::WatchState;
@@ -317,6 +318,7 @@ impl WatchState {
         let set_aside = node.running().and_then(NodeRuntime::set_aside_rows);
         let set_aside = set_aside.filter(|rows| rows.is_unsalvaged || refill.is_rolled_back);
         clear_recorded_backups(&self.backend);
+        pause::refresh_condition(&self.backend);
         let mut returning = node.running().map(NodeRuntime::returning_nodes).unwrap_or_default();
         returning.retain(|one| view.members.iter().any(|member| member.id == one.former && !member.up));
         // Returning nodes that still need the operator's approval come first, because the list is cut.
@@ -331,6 +333,7 @@ impl WatchState {
             has_set_capacity: self.disks.has_set_capacity,
             returning: returning.into_iter().take(RETURNING_MAX).map(Into::into).collect(),
             is_rolled_back: refill.is_rolled_back,
+            is_last_copy: refill.is_last_copy,
             is_refill_stuck: refill.is_stuck,
             lacks_registry: refill.is_stuck.then_some(refill.lacks_registry),
             // A member that still refills marks its rows early, but they cannot be salvaged yet.

@@ -72,3 +72,24 @@ pub(crate) fn verify(directory: &Path) -> Result<(), OpenError> {
     }
     Ok(())
 }
+
+/// Whether the files of a closed database, apart from its journal, will pass [`check`] and fjall's own checks. Reads all
+/// tables and blob files, and writes nothing.
+pub(crate) fn is_intact(directory: &Path) -> bool {
+    /// The content of the file `version` in a database of fjall 3.
+    const VERSION_MARKER: &[u8] = b"FJL\x03";
+    let version_of = |keyspace: &Path| {
+        let manifest = Manifest::read(keyspace).ok()??;
+        let newest = manifest.later_version(keyspace).ok()?.unwrap_or(manifest.version);
+        (newest <= manifest.version + 1).then_some(newest)
+    };
+    let keyspaces = keyspace_directories(directory).unwrap_or_default().into_iter();
+    let versions: Option<BTreeMap<_, _>> = keyspaces.map(|(id, path)| Some((id, version_of(&path)?))).collect();
+    let claims = SyncMark::read(directory).unwrap_or_default().keyspaces;
+    let is_complete = |versions: BTreeMap<u64, u64>| {
+        versions.contains_key(&0) && (claims.iter()).all(|(id, synced)| versions.get(id) >= Some(&synced.version))
+    };
+    versions.is_some_and(is_complete)
+        && fs::read(directory.join("version")).is_ok_and(|marker| marker.starts_with(VERSION_MARKER))
+        && verify(directory).is_ok()
+}

@@ -39,7 +39,7 @@ impl Damage {
 
     pub(crate) fn of_error(path: &Path, error: OpenError, loss: RowLoss) -> Self {
         match error {
-            OpenError::Damaged { path, what, .. } => Self { path, what, loss },
+            OpenError::Damaged { path, what } => Self { path, what, loss },
             other => Self::new(path, other.to_string(), loss),
         }
     }
@@ -53,7 +53,7 @@ impl fmt::Display for Damage {
 
 /// Reports rows on a metadata device that may lack writes, because their generation is unknown or older than the data
 /// disk's. Neither locks nor writes.
-pub(crate) fn doubt_on_age(root: &Path) -> Option<Damage> {
+pub(super) fn doubt_on_age(root: &Path) -> Option<Damage> {
     let link = RowsLink::read(root).ok().filter(|link| link.home != root)?;
     let what = match generation_of(&link.home) {
         None => "its file OWNER is lost or damaged, so the rows may be from an old snapshot",

@@ -39,7 +39,7 @@ use crate::open_error::OpenError;
 use crate::rows::KeyspaceId;
 use crate::rows_link::rows_home;
 use crate::watchdog::Watchdog;
-pub(crate) use damage::doubt_on_age;
+use damage::doubt_on_age;
 use journal::OldJournal;
 use keyspace::{Context, OldKeyspace};
 

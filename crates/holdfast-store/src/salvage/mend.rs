@@ -3,11 +3,13 @@
 //! These are the steps, with what a crash leaves:
 //!
 //! 1. The rows are copied into a store without segments, `mending`, and synced. *Crash: the next attempt removes it.*
-//! 2. `rows` moves into `old-copy-N`. *Crash: `rows` is missing, so a start refuses, and the next attempt undoes this.*
-//! 3. The new rows take its place.
+//! 2. The report is stored in `old-copy-N`, because the new rows no longer show the damage (rule U6). *Crash: the next
+//!    attempt replaces it.*
+//! 3. `rows` moves into `old-copy-N`. *Crash: `rows` is missing, so a start refuses, and the next attempt undoes this.*
+//! 4. The new rows take its place.
 //!
-//! **Invariant**: with a target, nothing is written to the source. In place, the source is first opened as a start would
-//! open it, which changes no damaged file.
+//! **Invariant**: [`examine`] writes nothing, and neither does [`mend`] to a source that has a target. In place, the source
+//! is first opened as a start would open it, which changes no damaged file.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,6 +17,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use holdfast_core::salvage::{OldRows, registry_of, shares_bucket};
 use holdfast_core::types::damage::SCRUB_DUE_KEY;
 use holdfast_core::types::ids::ObjectKey;
 use holdfast_core::types::old_copy::ROLLED_BACK_KEY;
@@ -23,28 +26,35 @@ use holdfast_core::types::storage::{ReadError, Space, Storage};
 use super::segment_copy::copy_segments;
 use crate::chunks::meta_row;
 use crate::completions::NoCompletions;
-use crate::data_dir::{NEXT_ROWS, StoreFormat, read_known_format, restore_frame, write_format};
+use crate::data_dir::{NEXT_ROWS, StoreFormat, read_known_format, restore_frame, store_exists, write_format};
 use crate::disk::{Disk, WhichSync};
 use crate::engine::Engine;
 use crate::fjall_files;
-use crate::old_copy::{copy_rows, ensure_dir, move_rows, old_copies};
-use crate::old_store::{Damage, OldStore, RowLoss, doubt_on_age};
+use crate::old_copy::{copy_rows, ensure_dir, move_rows, next_old_copy, old_copies};
+use crate::old_store::{Damage, OldStore, RowLoss};
 use crate::open_error::{MetadataFault, OpenError};
 use crate::options::{MetadataOptions, MetadataPlace, MetadataRepair, Options};
 use crate::rows::KeyspaceId;
 use crate::rows_link::{generation_of, is_link_lost, rows_home};
 
 const STAGING_DIRECTORY: &str = "mending";
+/// The name of a mend's report, which lies beside the rows that were replaced, or in the store of the target.
+pub const REPORT_FILE: &str = "salvage.json";
+
+/// A callback into the core that makes the salvaged rows consistent with each other before they are used. It is told
+/// whether rows may be lost.
+pub type Reconciler<'a> = dyn FnMut(&mut dyn Storage, bool) -> Result<(), ReadError> + 'a;
 
 pub struct MendOptions<'a> {
     /// The directory of the store to mend.
     pub source: &'a Path,
     /// A new directory for the mended store. `None`: the source is mended in place.
     pub target: Option<&'a Path>,
-    /// Whether to mend even a store that opens, so that it stops waiting for a refill from peers.
-    pub is_forced: bool,
-    /// A callback into the core that makes the salvaged rows consistent with each other before they are used.
-    pub reconcile: &'a mut dyn FnMut(&mut dyn Storage) -> Result<(), ReadError>,
+    /// Whether the member takes back the rows that it has set aside, instead of waiting for a refill from peers.
+    pub is_last_copy: bool,
+    pub reconcile: &'a mut Reconciler<'a>,
+    /// A callback that writes the text of the report on the saved rows, before they take the place of the damaged ones.
+    pub report: &'a mut dyn FnMut(&Mended, &dyn OldRows) -> String,
     pub progress: &'a mut dyn FnMut(MendProgress),
 }
 
@@ -62,6 +72,43 @@ pub struct Mended {
     pub cut_off: BTreeSet<ObjectKey>,
     /// The directory to which the damaged rows were moved, or `None` if they were not replaced.
     pub aside: Option<PathBuf>,
+}
+
+impl Mended {
+    /// The findings before any row is replaced: `damage`, followed by the segments that `store` has lost.
+    fn new(mut damage: Vec<Damage>, store: &OldStore) -> Self {
+        let (paths, cut_off): (BTreeSet<_>, _) = (store.cut_off_pieces())
+            .map(|(path, piece)| (path, piece.header().owner.clone()))
+            .unzip();
+        damage.extend((paths.iter()).map(|path| Damage::new(path, "it is missing or too short", RowLoss::None)));
+        let aside = None;
+        Self { damage, cut_off, aside }
+    }
+}
+
+/// Reads a whole store that no process is using. Returns its findings and its rows if [`mend`] has nothing to do, which
+/// includes a store that has only lost segments.
+#[must_use]
+pub fn examine(store: &Path, is_last_copy: bool) -> Option<(Mended, OldStore)> {
+    let (home, (_, is_split)) = (rows_home(store).ok()?, read_known_format(store).ok()??);
+    let is_whole = store.join("segments").is_dir() && !is_link_lost(store, is_split) && !home.join(NEXT_ROWS).exists();
+    if !is_whole || !fjall_files::is_intact(&home.join("rows")) {
+        return None;
+    }
+    let sources = open_sources(store, is_last_copy).ok()?;
+    if is_last_copy && has_rows_aside(&sources) {
+        return None;
+    }
+    let rows = sources.into_iter().next()?;
+    let all = Space::ALL.into_iter().flat_map(|space| rows.rows(space, &[]));
+    all.chain(rows.index_rows()).for_each(drop);
+    (rows.damage().is_empty()).then(|| (Mended::new(Vec::new(), &rows), rows))
+}
+
+/// Whether a directory holds only the beginning of a store that [`mend`] has written as its target.
+#[must_use]
+pub fn is_unfinished_copy(store: &Path) -> bool {
+    store.join(STAGING_DIRECTORY).exists() && !store_exists(store)
 }
 
 /// Saves what is intact in a store that no process is using.
@@ -91,64 +138,73 @@ pub fn mend(options: MendOptions<'_>) -> Result<Mended, OpenError> {
         let restored = restore_frame(&disk, root).map_err(failed)?;
         damage.extend((restored.iter()).map(|path| Damage::new(path, "it was created again", RowLoss::None)));
     }
-    // Checks first whether the rows are outdated, because opening the store rewrites a lost `OWNER` file.
-    let doubt = doubt_on_age(source);
-    let refusal = options
-        .target
-        .is_none()
-        .then(|| refusal(source, &home))
-        .transpose()?
-        .flatten();
+    let is_undated = options.target.is_none() && home != source && generation_of(&home).is_none();
+    // Rows of unknown age do not open until their file `OWNER` is rewritten, which would erase the finding.
+    let is_tried = options.target.is_none() && !is_undated;
+    let refusal = is_tried.then(|| refusal(source, &home, None)).transpose()?.flatten();
     let format = found_format.map_or(StoreFormat::NEWEST, |(format, _)| format);
-    let sources = open_sources(source)?;
-    let staging = home.join(STAGING_DIRECTORY);
+    let sources = open_sources(source, options.is_last_copy)?;
+    let (staging, is_forced) = (
+        home.join(STAGING_DIRECTORY),
+        options.is_last_copy && has_rows_aside(&sources),
+    );
     let MendOptions {
-        reconcile, progress, ..
+        reconcile,
+        report,
+        progress,
+        ..
     } = options;
-    copy_all_rows(&sources, &staging, reconcile, progress)?;
+    copy_all_rows(&sources, &staging, is_forced, reconcile, progress)?;
 
-    let (paths, cut_off): (BTreeSet<_>, _) = (sources.iter().take(1).flat_map(OldStore::cut_off_pieces))
-        .map(|(path, piece)| (path, piece.header().owner.clone()))
-        .unzip();
-    let segments = sources[0].segment_paths();
     let mut of_rows: Vec<Damage> = sources.iter().flat_map(OldStore::damage).collect();
     if of_rows.is_empty() {
         of_rows.extend(refusal.map(|refusal| Damage::of_error(source, refusal, RowLoss::None)));
     }
-    let keeps_rows = of_rows.is_empty() && options.target.is_none() && !options.is_forced;
-    damage.extend(doubt.filter(|doubt| !of_rows.contains(doubt)));
+    let keeps_rows = of_rows.is_empty() && !is_forced;
     damage.append(&mut of_rows);
-    damage.extend((paths.iter()).map(|path| Damage::new(path, "it is missing or too short", RowLoss::None)));
-    let mut aside = None;
+    let mut mended = Mended::new(damage, &sources[0]);
     if options.target.is_some() {
-        let to = root.join("segments");
-        let mut report = |done_bytes, total_bytes| {
+        let (segments, to) = (sources[0].segment_paths(), root.join("segments"));
+        let mut show = |done_bytes, total_bytes| {
             progress(MendProgress::Segments {
                 done_bytes,
                 total_bytes,
             });
         };
-        let copied = ensure_dir(&disk, &to).and_then(|()| copy_segments(&disk, &segments, &to, &mut report));
-        damage.extend(copied.map_err(failed)?);
+        let copied = ensure_dir(&disk, &to).and_then(|()| copy_segments(&disk, &segments, &to, &mut show));
+        mended.damage.extend(copied.map_err(failed)?);
+    } else if !keeps_rows {
+        mended.aside = Some(next_old_copy(&home).map_err(failed)?);
+    }
+    let text = report(&mended, &OldStore::open(&staging)?);
+    if options.target.is_none() && keeps_rows {
+        fs::remove_dir_all(&staging).map_err(failed)?;
+        return Ok(mended);
+    }
+    let report_home = mended.aside.as_deref().unwrap_or(root);
+    let stored = ensure_dir(&disk, report_home).and_then(|()| disk.replace(&report_home.join(REPORT_FILE), &text));
+    stored.map_err(failed)?;
+    if options.target.is_some() {
         put_in_place(&disk, &home).map_err(failed)?;
         write_format(&disk, root, format, false).map_err(failed)?;
         disk.sync_dir(WhichSync::Root, root).map_err(failed)?;
-    } else if keeps_rows {
-        fs::remove_dir_all(&staging).map_err(failed)?;
     } else {
-        aside = Some(move_rows(&disk, &home, format).map_err(failed)?);
+        move_rows(&disk, &home, format).map_err(failed)?;
         put_in_place(&disk, &home).map_err(failed)?;
     }
-    Ok(Mended { damage, cut_off, aside })
+    if is_undated && let Some(error) = self::refusal(source, &home, Some(MetadataRepair::KeepRows))? {
+        return Err(error);
+    }
+    Ok(mended)
 }
 
 /// Opens the store on trial, and returns the damage that would make a start refuse it, or a merge of its tables fail.
-fn refusal(store: &Path, home: &Path) -> Result<Option<OpenError>, OpenError> {
+fn refusal(store: &Path, home: &Path, repair: Option<MetadataRepair>) -> Result<Option<OpenError>, OpenError> {
     let device = home.parent().filter(|_| home != store);
     let options = Options {
         metadata: MetadataOptions {
             place: device.map(|device| MetadataPlace::Device(device.to_owned())),
-            repair: (device.is_some() && generation_of(home).is_none()).then_some(MetadataRepair::KeepRows),
+            repair,
             ..MetadataOptions::default()
         },
         ..Options::default()
@@ -162,15 +218,35 @@ fn refusal(store: &Path, home: &Path) -> Result<Option<OpenError>, OpenError> {
     }
 }
 
+fn is_rolled_back(rows: &OldStore) -> bool {
+    rows.get(Space::Meta, ROLLED_BACK_KEY).is_some()
+}
+
+fn has_rows_aside(sources: &[OldStore]) -> bool {
+    sources.len() > 1 || sources.iter().any(is_rolled_back)
+}
+
 /// Opens the store, and then each set of rows that it has set aside and not refilled yet, the latest first.
-fn open_sources(store: &Path) -> Result<Vec<OldStore>, OpenError> {
+///
+/// A last copy also gets the rows whose refill was given up without any registry (rule U4). Rows that a refill has
+/// replaced stay aside, because they would bring back all that was deleted since.
+fn open_sources(store: &Path, is_last_copy: bool) -> Result<Vec<OldStore>, OpenError> {
     let mut sources = vec![OldStore::open(store)?];
-    for (_, copy) in old_copies(store).map_err(|error| OpenError::from_io(store, error))? {
-        let is_refilling = |later: &OldStore| later.get(Space::Meta, ROLLED_BACK_KEY).is_some();
-        if !sources.last().is_some_and(is_refilling) {
+    let mut is_refilling = is_rolled_back(&sources[0]);
+    let registry = |rows: &OldStore| registry_of(rows).unwrap_or_default();
+    for (_, path) in old_copies(store).map_err(|error| OpenError::from_io(store, error))? {
+        if !is_refilling && !is_last_copy {
             break;
         }
-        sources.push(OldStore::open(&copy)?);
+        let copy = OldStore::open(&path)?;
+        if !is_refilling {
+            let own = registry(&copy);
+            if !(sources.iter()).all(|later| shares_bucket(&registry(later), &own) == Some(false)) {
+                continue;
+            }
+        }
+        is_refilling = is_rolled_back(&copy);
+        sources.push(copy);
     }
     Ok(sources)
 }
@@ -180,7 +256,8 @@ fn open_sources(store: &Path) -> Result<Vec<OldStore>, OpenError> {
 fn copy_all_rows(
     sources: &[OldStore],
     staging: &Path,
-    reconcile: &mut dyn FnMut(&mut dyn Storage) -> Result<(), ReadError>,
+    is_forced: bool,
+    reconcile: &mut Reconciler<'_>,
     progress: &mut dyn FnMut(MendProgress),
 ) -> Result<(), OpenError> {
     let failed = |error| OpenError::from_io(staging, error);
@@ -211,13 +288,14 @@ fn copy_all_rows(
     progress(MendProgress::Reconciling);
     let marked = engine.rows().commit([meta_row(SCRUB_DUE_KEY)]);
     marked.map_err(|failure| failed(failure.into_io()))?;
-    if reconcile(&mut engine).is_err() || !engine.sync_and_wait() {
+    let may_have_lost_rows = is_forced || sources.iter().any(OldRows::has_damage);
+    if reconcile(&mut engine, may_have_lost_rows).is_err() || !engine.sync_and_wait() {
         return Err(failed(io::Error::other("the new rows cannot be stored")));
     }
     Ok(())
 }
 
-/// Moves the new rows from the staging directory into the store (step 3).
+/// Moves the new rows from the staging directory into the store (step 4).
 fn put_in_place(disk: &Disk, home: &Path) -> io::Result<()> {
     let staging = home.join(STAGING_DIRECTORY);
     // Removes a pending `rows.next`, which was meant to replace the old rows, and would make the next start set the
@@ -231,7 +309,7 @@ fn put_in_place(disk: &Disk, home: &Path) -> io::Result<()> {
     fs::remove_dir_all(staging)
 }
 
-/// Moves the old rows back if a crash came before the new ones took their place (between steps 2 and 3), so that this
+/// Moves the old rows back if a crash came before the new ones took their place (between steps 3 and 4), so that this
 /// attempt reads them again.
 fn undo_interrupted(disk: &Disk, home: &Path) -> io::Result<()> {
     let is_interrupted = !home.join("rows").exists() && home.join(STAGING_DIRECTORY).join("rows").exists();

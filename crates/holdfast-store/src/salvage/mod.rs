@@ -5,4 +5,4 @@ mod mend;
 mod segment_copy;
 
 pub use crate::old_store::{Damage, OldPiece, OldStore, RowLoss};
-pub use mend::{MendOptions, MendProgress, Mended, mend};
+pub use mend::{MendOptions, MendProgress, Mended, REPORT_FILE, Reconciler, examine, is_unfinished_copy, mend};

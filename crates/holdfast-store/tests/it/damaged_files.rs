@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use holdfast_core::types::damage::{REFILLING_KEY, SCRUB_DUE_KEY};
 use holdfast_core::types::old_copy::ROLLED_BACK_KEY;
 use holdfast_core::types::storage::{Batch, ReadError, Space, Storage};
-use holdfast_store::salvage::{MendOptions, Mended, OldStore, RowLoss, mend};
+use holdfast_store::salvage::{MendOptions, Mended, OldStore, RowLoss, examine, mend};
 use holdfast_store::{OpenError, Options, has_damaged_rows};
 
 use crate::damage::{files, find, flip, segment};
@@ -168,11 +168,17 @@ fn has_meta(subject: &mut OnDisk, key: &[u8]) -> bool {
 
 pub(crate) fn mended(source: &Path, target: Option<&Path>) -> Mended {
     let _no_process_starts = STARTS_A_PROCESS.read();
+    if target.is_none()
+        && let Some((found, _)) = examine(source, false)
+    {
+        return found;
+    }
     let mended = mend(MendOptions {
         source,
         target,
-        is_forced: false,
-        reconcile: &mut |_| Ok(()),
+        is_last_copy: false,
+        reconcile: &mut |_, _| Ok(()),
+        report: &mut |mended, _| format!("{mended:?}"),
         progress: &mut |_| {},
     });
     mended.expect("mended")
@@ -185,7 +191,7 @@ fn a_store_without_peers_never_lies_and_a_mend_saves_what_is_intact() {
         let cell = format!("{} {fault:?}", name.display());
         match try_open(store, false) {
             Ok(mut opened) => assert_eq!(wrong_and_failed(&mut opened, &rows).0, 0, "{cell} lies"),
-            Err(error) => assert!(error.advice().contains("holdfast salvage"), "{cell}: {error}"),
+            Err(error) => assert!(matches!(error, OpenError::Damaged { .. }), "{cell}: {error}"),
         }
         let report = mended(store, None);
         let mut opened = try_open(store, false).unwrap_or_else(|error| panic!("{cell}: {error}"));

@@ -22,7 +22,6 @@ fn refused(directory: &Path) -> OpenError {
         text.contains(directory.to_str().expect("text")),
         "names the place: {text}"
     );
-    assert!(!error.advice().is_empty(), "says what to do: {text}");
     error
 }
 

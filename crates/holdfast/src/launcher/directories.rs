@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use holdfast_client::types::advice::Advice;
 use holdfast_client::types::drive::Drive;
 use holdfast_node::identity::{NodeIdentity, is_removed};
 use holdfast_node::runtime::{ClusterSpec, stored_host};
@@ -21,9 +22,9 @@ use crate::config::volume::holds_node;
 use crate::launcher::fault::DiskFault;
 use crate::launcher::forks::{CHOOSE_HISTORY, DiskLineage, describe_fork};
 use crate::launcher::origin::ExpectedOrigin;
-use crate::server::data_dir;
 use crate::server::drive::{devices_of, drive_of};
 use crate::server::file_system::FileSystem;
+use crate::server::{data_dir, unfinished_copy};
 
 /// What a data directory holds: nothing, an unfinished founding, a member, or something unusable.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
@@ -53,6 +54,8 @@ pub struct DiskRefusal {
     /// What is wrong with the directory. The text leaves out the directory's path.
     pub error: String,
     pub advice: String,
+    /// The steps from which `advice` is made, if a program can follow them.
+    pub next: Option<Box<Advice>>,
     /// Whether the refusal is for a forked cluster (rule T6). Only the launcher detects that, so it is not sent.
     #[serde(skip)]
     is_fork: bool,
@@ -64,6 +67,7 @@ impl DiskRefusal {
             cause,
             error: error.into(),
             advice: advice.to_owned(),
+            next: None,
             is_fork: false,
         }
     }
@@ -84,7 +88,11 @@ impl DiskRefusal {
 
     pub fn failure(&self, path: &Path) -> Failure {
         let what = format!("{} cannot be used: {}", path.display(), self.error);
-        Failure::new(what, &self.advice)
+        let next = self.next.clone();
+        Failure {
+            next,
+            ..Failure::new(what, &self.advice)
+        }
     }
 }
 
@@ -141,6 +149,11 @@ fn try_inspect(path: &Path) -> std::io::Result<Inspection> {
 
 fn read_content(path: &Path) -> std::io::Result<DiskContent> {
     let refuse = |cause, error: String, advice| DiskContent::Unusable(DiskRefusal::new(cause, error, advice));
+    if let Err(Failure { advice, next, .. }) = unfinished_copy::refuse(path) {
+        let error = "it holds a copy that `holdfast salvage` has not finished";
+        let refusal = DiskRefusal::new(IdleCause::Refused, error, &advice);
+        return Ok(DiskContent::Unusable(DiskRefusal { next, ..refusal }));
+    }
     let (mut is_founding, mut has_store) = (false, false);
     for entry in std::fs::read_dir(path)? {
         let name = entry?.file_name();
@@ -425,7 +438,7 @@ pub fn check_start(directories: &[Directory], verdicts: &[DiskVerdict]) -> Resul
         count => format!(", and `holdfast server --check` lists {count} more that cannot be used"),
     };
     let what = format!("{}. A first start needs every directory{others}", first.what);
-    Err(Failure::new(what, first.advice))
+    Err(Failure { what, ..first })
 }
 
 #[cfg(test)]

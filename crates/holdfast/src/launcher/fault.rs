@@ -61,7 +61,14 @@ impl DiskFault {
     }
 
     pub fn refused(refusal: &DiskRefusal) -> Self {
-        Self::new(refusal.cause, Failure::new(&refusal.error, &refusal.advice))
+        let next = refusal.next.clone();
+        Self::new(
+            refusal.cause,
+            Failure {
+                next,
+                ..Failure::new(&refusal.error, &refusal.advice)
+            },
+        )
     }
 
     pub fn silent(timeout: Duration) -> Self {

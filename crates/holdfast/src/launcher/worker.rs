@@ -14,7 +14,7 @@ use holdfast_status::host_disks::IdleCause;
 use holdfast_terminal::failure::{Exit, Failure};
 use tokio::sync::{mpsc, watch};
 
-use crate::advice::AdvisedError;
+use crate::advice::store_failure;
 use crate::config::ServerConfig;
 use crate::config::volume::locate;
 use crate::launcher::channel::{Ending, EntryMode, Order};
@@ -86,6 +86,7 @@ async fn serve(
     let data_dir = DataDir::open(&config.data)?;
     let ((idle_sender, idle), (progress_sender, progress)) = (watch::channel(Vec::new()), mpsc::unbounded_channel());
     let (port, hung_link) = (|socket| Arc::new(TcpListener::from(socket)), Arc::clone(link));
+    let data = config.data.clone();
     let worker = Worker {
         gossip: gossip.into(),
         frontends: WorkerConfig {
@@ -96,9 +97,10 @@ async fn serve(
         },
         idle,
         on_progress: Arc::new(move |step| match step {
-            NodeProgress::Hung(failure) => {
-                hung_link.end(Ending::Idle(DiskFault::new(IdleCause::Hung, failure.into_failure())))
-            }
+            NodeProgress::Hung(failure) => hung_link.end(Ending::Idle(DiskFault::new(
+                IdleCause::Hung,
+                store_failure(&failure, &data),
+            ))),
             step => drop(progress_sender.send(step)),
         }),
     };

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use holdfast_client::shell_quote::quote;
 use holdfast_terminal::failure::{Exit, Failure};
 
+use crate::server::unfinished_copy::UnfinishedCopy;
+
 /// How many levels below a mount point `salvage` searches for a data directory, as in `var/lib/holdfast/d1`.
 const DEPTH_MAX: u32 = 4;
 
@@ -20,7 +22,7 @@ fn is_data_directory(path: &Path) -> bool {
         "store/segments",
         "store/rows",
     ];
-    signs.iter().any(|sign| path.join(sign).exists())
+    signs.iter().any(|sign| path.join(sign).exists()) || UnfinishedCopy::at(path).is_some()
 }
 
 /// The data directory for each path, without repetitions.

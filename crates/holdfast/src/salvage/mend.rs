@@ -1,66 +1,175 @@
-//! Mends the store of a stopped node, in place or into a new directory (rule R4).
+//! Mends the store of a stopped node, in place or into a new directory (rules R4, U6).
+//!
+//! **Invariants**: a store that needs no mend is only read, and not even locked. Until a node has started on a mended
+//! store, the same command prints the same report.
 
+use std::cell::RefCell;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
-use holdfast_core::node::{Reconciled, reconcile};
-use holdfast_store::salvage::{MendOptions, MendProgress, mend};
-use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_core::node::{Reconciled, is_unstarted, reconcile};
+use holdfast_core::registry::Registry;
+use holdfast_node::clock::unix_ms;
+use holdfast_objects::features::expiry::pause::has_expiry;
+use holdfast_store::OpenError;
+use holdfast_store::salvage::{MendOptions, MendProgress, OldStore, examine, mend};
+use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::wording::grouped;
 
+use super::mend_output;
 use super::mend_report::MendReport;
 use super::progress::Progress;
+use crate::advice::{full_path, open_advice, salvage_step, step_at};
 use crate::server::data_dir::{self, DataDir};
+use crate::server::unfinished_copy::UnfinishedCopy;
 
 /// The progress line is rewritten after this many rows.
 const ROWS_PER_UPDATE: u64 = 1_000;
 
-pub(super) fn run(data: &Path, to: Option<&Path>, is_last_copy: bool, json: bool) -> Result<(), Failure> {
-    if data_dir::is_in_use(data) {
-        let what = format!("a server is running on {}", data.display());
-        return Err(Failure::new(what, "stop it, and run this command again"));
+pub(super) struct MendTask<'a> {
+    pub data: &'a Path,
+    /// A new directory for the mended node. `None`: it is mended in place.
+    pub to: Option<&'a Path>,
+    pub has_peers: bool,
+    pub is_last_copy: bool,
+}
+
+/// Mends all directories, and prints their reports. One that fails does not hold up the others.
+pub(super) fn run(tasks: &[MendTask<'_>], json: bool) -> Result<(), Failure> {
+    if let Some(task) = tasks.iter().find(|task| data_dir::is_in_use(task.data)) {
+        let stop = step_at("stop", "stop it", task.data);
+        let what = format!("a server is running on {}", task.data.display());
+        return Err(Failure::advising(what, Advice::first([stop, repetition(tasks)])));
     }
-    let elsewhere = format!(
-        "run `holdfast salvage {} --to NEW`, with a new directory on a sound disk",
-        data.display()
-    );
-    let _lock = match to {
-        Some(new) => open_new(new)?,
-        None => DataDir::open(data).map_err(|failure| failure.with_advice(&elsewhere))?,
-    };
-    let (mut shown, mut reconciled) = (Progress::begin("checking the files", json), Reconciled::default());
-    let (source, target) = (data.join("store"), to.map(|new| new.join("store")));
-    let mended = mend(MendOptions {
-        source: &source,
-        target: target.as_deref(),
-        is_forced: is_last_copy,
-        reconcile: &mut |storage| reconcile(storage).map(|found| reconciled = found),
-        progress: &mut |progress| show(&mut shown, progress),
-    });
-    drop(shown);
-    if to.is_none() {
-        give_to_owner(data, data)?;
-    }
-    let mended = mended.map_err(|error| {
-        let advice = match error {
-            holdfast_store::OpenError::NotADirectory { .. } => "mount the disk that has the store".to_owned(),
-            holdfast_store::OpenError::NewerFormat { .. } | holdfast_store::OpenError::Metadata { .. } => {
-                error.advice()
-            }
-            _ if to.is_some() => "empty the new directory, make room there or choose another, and try again".to_owned(),
-            _ => elsewhere,
+    let (mut reports, mut first_failure) = (Vec::new(), None);
+    for task in tasks {
+        let report = match task.to {
+            Some(new) => task.copy_to(new, json),
+            None => task.in_place(json),
         };
-        Failure::new(error.to_string(), advice).changes(Changes::Unknown)
-    })?;
-    if let Some(new) = to {
-        // Copies the node's keys and certificate last, so that no server can start on an unfinished copy.
-        let copied = copy_identity(data, new);
-        copied.map_err(|error| Failure::io(format!("the identity cannot be copied to {}", new.display()), &error))?;
-        give_to_owner(new, data)?;
+        match report {
+            Ok(report) => reports.push(report),
+            Err(failure) => first_failure = first_failure.or(Some(failure)),
+        }
     }
-    MendReport::new(to.unwrap_or(data), &mended, &reconciled, is_last_copy).print(json)
+    mend_output::print(&reports, first_failure.is_none(), json)?;
+    match first_failure {
+        Some(failure) if reports.is_empty() => Err(failure),
+        Some(failure) => Err(failure.changes(Changes::Unknown)),
+        None if reports.iter().any(MendReport::has_losses) => Err(Failure::already_reported(Exit::Partly)),
+        None => Ok(()),
+    }
+}
+
+/// The step of running the same command again. The tasks of one command have the same flags.
+fn repetition(tasks: &[MendTask<'_>]) -> AdviceStep {
+    let new = tasks.iter().find_map(|task| task.to).map(full_path);
+    let last_copy = tasks.iter().any(|task| task.is_last_copy).then_some("--as-last-copy");
+    let flags = Vec::from_iter(new.iter().flat_map(|new| ["--to", new]).chain(last_copy));
+    salvage_step(&Vec::from_iter(tasks.iter().map(|task| task.data)), &flags)
+}
+
+impl MendTask<'_> {
+    /// The step of writing the mended node to another disk.
+    fn elsewhere(&self) -> AdviceStep {
+        let flags = Vec::from_iter(
+            ["--to", "NEW"]
+                .into_iter()
+                .chain(self.has_peers.then_some("--as-last-copy")),
+        );
+        salvage_step(&[self.data], &flags).followed_by(", with a new directory on a sound disk")
+    }
+
+    fn in_place(&self, json: bool) -> Result<MendReport, Failure> {
+        let mut shown = Progress::begin("checking the files", json);
+        if let Some((found, rows)) = examine(&self.data.join("store"), self.is_last_copy) {
+            return Ok(MendReport::of_unchanged(self, &found, &rows));
+        }
+        let elsewhere = Advice::first([self.elsewhere()]);
+        let _lock = DataDir::open(self.data).map_err(|failure| failure.with_steps(elsewhere))?;
+        let report = self.mend(&mut shown);
+        give_to_owner(self.data, self.data)?;
+        report
+    }
+
+    fn copy_to(&self, new: &Path, json: bool) -> Result<MendReport, Failure> {
+        let source = Some(full_path(self.data));
+        let is_free = match UnfinishedCopy::at(new) {
+            // The unfinished copy of another directory may be all that is left of that one.
+            Some(unfinished) => unfinished.source.is_none() || unfinished.source == source,
+            None => !new.join("identity").exists() && !new.join("store").exists(),
+        };
+        if !is_free {
+            let what = format!("{} holds a node's data already", new.display());
+            let refusal = || Failure::advising(what, Advice::first([self.elsewhere()])).exit(Exit::Usage);
+            return self.finished_copy(new).ok_or_else(refusal);
+        }
+        let _lock = DataDir::open_as_target(new)?;
+        let failed = |error| {
+            let failure = Failure::io(format!("{} cannot be written", new.display()), &error);
+            let next = self.after_failed_copy(new, failure.is_disk_full);
+            failure.with_steps(next).changes(Changes::Unknown)
+        };
+        let is_last_copy = self.is_last_copy;
+        UnfinishedCopy { source, is_last_copy }.begin(new).map_err(failed)?;
+        let report = self.mend(&mut Progress::begin("checking the files", json))?;
+        copy_identity(self.data, new).map_err(failed)?;
+        give_to_owner(new, self.data)?;
+        UnfinishedCopy::finish(new).map_err(failed)?;
+        Ok(report)
+    }
+
+    /// The report of an earlier run that has finished this very copy, unless a node has started on it since.
+    fn finished_copy(&self, new: &Path) -> Option<MendReport> {
+        let report = MendReport::stored(new).filter(|report| report.source == full_path(self.data))?;
+        let rows = OldStore::open(&new.join("store")).ok()?;
+        (is_unstarted(&rows) && rows.damage().is_empty()).then_some(report)
+    }
+
+    fn after_failed_copy(&self, new: &Path, is_disk_full: bool) -> Advice {
+        let remedy = if is_disk_full {
+            step_at("make_room", format!("make room in {}", new.display()), new)
+        } else {
+            step_at("check_disk", format!("check the disk of {}", new.display()), new)
+        };
+        Advice::first([remedy, repetition(std::slice::from_ref(self))]).otherwise([self.elsewhere()])
+    }
+
+    fn mend(&self, shown: &mut Progress) -> Result<MendReport, Failure> {
+        let (source, target) = (self.data.join("store"), self.to.map(|new| new.join("store")));
+        let (reconciled, mut report) = (RefCell::new(Reconciled::default()), MendReport::default());
+        let mended = mend(MendOptions {
+            source: &source,
+            target: target.as_deref(),
+            is_last_copy: self.is_last_copy,
+            reconcile: &mut |storage, may_have_lost_rows| {
+                let pause_ms = |registry: &Registry| (may_have_lost_rows && has_expiry(registry)).then(unix_ms);
+                reconcile(storage, self.has_peers, &pause_ms).map(|found| *reconciled.borrow_mut() = found)
+            },
+            report: &mut |mended, rows| {
+                report = MendReport::new(self, mended, rows, &reconciled.borrow());
+                report.to_file_text()
+            },
+            progress: &mut |progress| show(shown, progress),
+        });
+        let error = match mended {
+            Ok(_) => return Ok(report.kept()),
+            Err(error) => error,
+        };
+        let is_disk_full = matches!(error, OpenError::DiskFull { .. });
+        let next = match (&error, self.to) {
+            (OpenError::NotADirectory { .. }, _) => {
+                Advice::first([step_at("mount_disk", "mount the disk that has the store", self.data)])
+            }
+            (OpenError::NewerFormat { .. } | OpenError::Metadata { .. }, _) => open_advice(&error, self.data),
+            (_, Some(new)) => self.after_failed_copy(new, is_disk_full),
+            (_, None) => Advice::first([self.elsewhere()]),
+        };
+        Err(Failure::advising(error.to_string(), next).changes(Changes::Unknown))
+    }
 }
 
 fn show(shown: &mut Progress, progress: MendProgress) {
@@ -78,14 +187,6 @@ fn show(shown: &mut Progress, progress: MendProgress) {
             shown.show(&format!("copying large objects: {done} of {total} MiB"));
         }
     }
-}
-
-fn open_new(new: &Path) -> Result<DataDir, Failure> {
-    if new.join("identity").exists() || new.join("store").exists() {
-        let what = format!("{} holds a node's data already", new.display());
-        return Err(Failure::usage(what, "give --to an empty or new directory"));
-    }
-    DataDir::open(new)
 }
 
 /// Gives what root has created to the user who owns the node's identity, or the server could not start on it.

@@ -1,197 +1,213 @@
-//! Reports what mending a store has saved, and what may be wrong afterwards.
+//! The report on a mended store: what was saved, and what may be wrong afterwards. `mend_output.rs` prints it.
+//!
+//! The report is stored with the store, and a repeated command reads it back. So a new field must be optional.
 
-use std::collections::BTreeSet;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
-use holdfast_core::node::{Reconciled, written_ms};
+use holdfast_core::node::{Reconciled, is_unstarted, written_ms};
 use holdfast_core::registry::Registry;
+use holdfast_core::salvage::{Inventory, LostBucket, OldRows, is_hidden_bucket, registry_of};
+use holdfast_core::trusted_time::EXPIRY_PAUSE_SETTING;
+use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::ids::{ObjectKey, SYSTEM_BUCKET};
+use holdfast_objects::access::acl_of;
+use holdfast_objects::encryption::saved_keys::SavedKeys;
+use holdfast_objects::features::expiry::pause::buckets_with_rules;
 use holdfast_s3::encoding::time::iso_date;
+use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_store::old_copies;
-use holdfast_store::salvage::{Mended, RowLoss};
-use holdfast_terminal::failure::{Exit, Failure};
-use holdfast_terminal::print::{Printer, note, short_date};
-use holdfast_terminal::wording::amount;
-use holdfast_text::escape::escape_control;
-use serde::Serialize;
+use holdfast_store::salvage::{Mended, REPORT_FILE, RowLoss};
+use holdfast_terminal::print::{note, short_date};
+use serde::{Deserialize, Serialize};
 
-/// The most names of each kind that the text report shows. The JSON report has all.
-const NAMES_SHOWN_MAX: usize = 20;
+use super::mend::MendTask;
+use crate::advice::full_path;
+
 /// How far a record's time can be ahead of the clock after a node's start.
 const TICKS_AHEAD_MS: u64 = 20_000;
-/// The report's file, in the directory of the damaged rows or else in the new store.
-const REPORT_FILE: &str = "salvage.json";
+/// The report's file in a damaged store that keeps its rows. Each run finds that damage again, and replaces the file.
+const LATEST_REPORT_FILE: &str = "salvage-latest.json";
 
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default)]
 pub(super) struct MendReport {
     /// The data directory that has the mended store.
-    directory: String,
-    damage: Vec<DamagedFile>,
-    saved_objects: u64,
-    /// Objects that are listed, but fail to read.
-    unreadable: BTreeSet<String>,
+    pub directory: String,
+    /// The absolute path of the data directory that was read.
+    pub source: String,
+    pub damage: Vec<DamagedFile>,
+    pub saved_objects: u64,
+    /// Objects that are listed, but fail to read, because their bytes or their encryption key are gone.
+    pub unreadable: BTreeSet<String>,
+    /// Those of `unreadable` that lack their encryption key, by that key.
+    pub undecryptable: BTreeMap<String, BTreeSet<String>>,
     /// Objects whose last write is lost.
-    outdated: BTreeSet<String>,
+    pub outdated: BTreeSet<String>,
     /// Buckets, access keys and settings whose last change is lost.
-    lost_settings: BTreeSet<String>,
-    objects_without_bucket: u64,
+    pub lost_settings: BTreeSet<String>,
+    pub objects_without_bucket: u64,
+    pub lost_buckets: Vec<BucketLoss>,
     /// The periods whose writes may be lost without a trace.
-    lost_periods: Vec<Period>,
-    /// Whether rows may be lost, so that deleted objects and revoked keys may have returned.
-    may_be_outdated: bool,
+    pub lost_periods: Vec<Period>,
+    /// Whether rows may be lost, so that deleted objects, revoked keys and former policies, locks and rules may be back.
+    pub may_be_outdated: bool,
+    /// The buckets whose policy or ACL allows something to everybody.
+    pub public_buckets: Vec<String>,
+    pub locked_buckets: Vec<String>,
+    /// The buckets that have lifecycle rules.
+    pub expiring_buckets: Vec<String>,
+    pub is_expiry_paused: bool,
     /// The directory in which `salvage` has kept the store's damaged metadata files.
-    aside: Option<String>,
+    pub aside: Option<String>,
     /// The report files of earlier salvages that found losses, which the mended store no longer reveals.
-    earlier_reports: Vec<String>,
+    pub earlier_reports: Vec<String>,
+    /// Whether the member has peers, which may have what it has lost.
+    pub has_peers: bool,
+    /// The file that has this report.
     #[serde(skip)]
-    is_last_copy: bool,
+    pub file: Option<PathBuf>,
 }
 
-#[derive(Serialize)]
-struct DamagedFile {
-    path: String,
-    what: String,
+#[derive(Serialize, Deserialize)]
+pub(super) struct DamagedFile {
+    pub path: String,
+    pub what: String,
+}
+
+/// A bucket whose entry is lost. If `has_entry`, it has lost only its versioning or its object lock.
+#[derive(Serialize, Deserialize)]
+pub(super) struct BucketLoss {
+    pub name: Option<String>,
+    pub has_entry: bool,
+    pub objects: u64,
+    pub sample_keys: BTreeSet<String>,
+    pub had_versions: bool,
+    pub had_locks: bool,
 }
 
 /// A period whose writes may be lost. An end that is unknown is `None`.
-#[derive(Serialize, PartialEq, Eq)]
-struct Period {
+#[derive(Serialize, Deserialize, PartialEq, Eq)]
+pub(super) struct Period {
     from: Option<String>,
     to: Option<String>,
 }
 
 impl MendReport {
-    pub(super) fn new(directory: &Path, mended: &Mended, found: &Reconciled, is_last_copy: bool) -> Self {
-        let registry = &found.registry;
-        let names =
-            |keys: &mut dyn Iterator<Item = &ObjectKey>| keys.filter_map(|key| object_name(registry, key)).collect();
-        let settings = found.without_body.union(&found.without_record);
-        let count = |is_counted: &dyn Fn(Option<&str>) -> bool| {
-            let counts = found
-                .counts
-                .iter()
-                .filter(|(id, _)| **id != SYSTEM_BUCKET && !registry.is_past(**id));
-            let counted = counts.filter(|(id, _)| is_counted(registry.bucket_by_id(**id).map(|it| it.name.as_str())));
-            counted.map(|(_, count)| count.objects).sum::<u64>()
+    pub(super) fn new(task: &MendTask<'_>, mended: &Mended, rows: &dyn OldRows, reconciled: &Reconciled) -> Self {
+        // An old store skips what it cannot read, so these reads never fail.
+        let registry = registry_of(rows).unwrap_or_default();
+        let keys = SavedKeys::of(&registry);
+        let found = Inventory::take(rows, &registry, &mended.cut_off, &|headers| keys.lost_key(headers));
+        let found = found.unwrap_or_default();
+        let names = |keys: &BTreeSet<ObjectKey>| {
+            BTreeSet::from_iter(keys.iter().filter_map(|key| object_name(&registry, &found, key)))
         };
-        let unreadable: BTreeSet<String> = names(&mut found.without_body.union(&mended.cut_off));
+        let buckets = |is_listed: fn(&Bucket) -> bool| {
+            Vec::from_iter(registry.buckets().filter(|it| is_listed(it)).map(|it| it.name.clone()))
+        };
+        let unreadable = [&found.without_body, &mended.cut_off].into_iter();
+        let settings = reconciled.lost_entries.union(&reconciled.without_record);
         let mut lost_periods = Vec::from_iter(mended.damage.iter().filter_map(|damage| Period::of(&damage.loss)));
         lost_periods.dedup();
         let file = |damage: &holdfast_store::salvage::Damage| DamagedFile {
             path: damage.path.display().to_string(),
             what: damage.what.clone(),
         };
+        let directory = task.to.unwrap_or(task.data);
+        let store = directory.join("store");
+        let report_home = mended.aside.clone().or_else(|| task.to.map(|_| store.clone()));
+        let without_entry = found.lost_buckets.values().filter(|lost| !lost.has_entry);
         Self {
             directory: directory.display().to_string(),
+            source: full_path(task.data),
             damage: mended.damage.iter().map(file).collect(),
-            saved_objects: count(&|name| name.is_some_and(|name| !is_hidden(name)))
-                .saturating_sub(unreadable.len() as u64),
-            unreadable,
-            outdated: names(&mut found.without_record.iter()),
-            lost_settings: settings
-                .filter(|key| key.bucket == SYSTEM_BUCKET)
-                .map(setting_name)
-                .collect(),
-            objects_without_bucket: count(&|name| name.is_none()),
+            saved_objects: found.saved,
+            unreadable: unreadable.chain(found.undecryptable.values()).flat_map(names).collect(),
+            undecryptable: (found
+                .undecryptable
+                .iter()
+                .map(|(key, objects)| (key.clone(), names(objects))))
+            .collect(),
+            outdated: names(&reconciled.without_record),
+            lost_settings: (settings.filter(|key| key.bucket == SYSTEM_BUCKET).map(setting_name)).collect(),
+            objects_without_bucket: without_entry.map(|lost| lost.objects).sum(),
+            lost_buckets: found.lost_buckets.values().map(BucketLoss::of).collect(),
             lost_periods,
-            may_be_outdated: is_last_copy || mended.damage.iter().any(|damage| damage.loss != RowLoss::None),
+            may_be_outdated: task.is_last_copy && report_home.is_some()
+                || mended.damage.iter().any(|damage| damage.loss != RowLoss::None),
+            public_buckets: buckets(is_public),
+            locked_buckets: buckets(|bucket| bucket.settings.versioning == Versioning::Locked),
+            expiring_buckets: buckets_with_rules(&registry),
+            is_expiry_paused: registry.setting(EXPIRY_PAUSE_SETTING).is_some(),
             aside: mended.aside.as_ref().map(|aside| aside.display().to_string()),
-            earlier_reports: earlier_reports(&directory.join("store")),
-            is_last_copy,
+            earlier_reports: earlier_reports(&task.data.join("store")),
+            has_peers: task.has_peers,
+            file: report_home.map(|home| home.join(REPORT_FILE)),
         }
     }
 
-    /// Prints the report, and keeps it in a file. Fails with [`Exit::Partly`] if something is or may be lost.
-    pub(super) fn print(&self, json: bool) -> Result<(), Failure> {
-        let value = serde_json::to_value(self).unwrap_or_default();
-        let mut lines = self.findings();
-        let has_losses = self.may_be_outdated
-            || self.objects_without_bucket > 0
-            || [&self.unreadable, &self.outdated, &self.lost_settings]
-                .iter()
-                .any(|names| !names.is_empty());
-        if has_losses {
-            let home = (self.aside.as_ref()).map_or_else(|| Path::new(&self.directory).join("store"), Into::into);
-            let file = home.join(REPORT_FILE);
-            match std::fs::write(&file, format!("{value:#}\n")) {
-                Ok(()) => lines.push(format!("Report:  {} has this report in full.", file.display())),
+    /// The report on a store that needs no mend. If an earlier run has mended it and no node has started on it since,
+    /// that is the report of this earlier run, which may have been interrupted before it could print it.
+    pub(super) fn of_unchanged(task: &MendTask<'_>, found: &Mended, rows: &dyn OldRows) -> Self {
+        let is_unstarted = is_unstarted(rows);
+        if is_unstarted && let Some(stored) = Self::stored(task.data) {
+            return stored;
+        }
+        let mut report = Self::new(task, found, rows, &Reconciled::default());
+        // Rows were replaced, and their report is gone. Release 0.5.0 stored it only after the swap.
+        report.may_be_outdated |= is_unstarted && old_copies(&task.data.join("store")).is_ok_and(|it| !it.is_empty());
+        report.kept()
+    }
+
+    /// The report of the last mend that has written the rows of a data directory.
+    pub(super) fn stored(directory: &Path) -> Option<Self> {
+        let store = directory.join("store");
+        let latest = old_copies(&store).ok()?.into_iter().next();
+        let file = latest.map_or(store, |(_, aside)| aside).join(REPORT_FILE);
+        Some(Self {
+            directory: directory.display().to_string(),
+            file: Some(file.clone()),
+            ..read(&file)?
+        })
+    }
+
+    /// Stores the report on a damaged store that keeps its rows, because the text shows only the first names.
+    pub(super) fn kept(mut self) -> Self {
+        if self.file.is_none() && !self.damage.is_empty() && self.has_losses() {
+            let file = Path::new(&self.directory).join("store").join(LATEST_REPORT_FILE);
+            match std::fs::write(&file, self.to_file_text()) {
+                Ok(()) => self.file = Some(file),
                 Err(error) => note(format_args!("warning: {} cannot be written: {error}", file.display())),
             }
         }
-        lines.extend(self.next_steps(has_losses));
-        let lines: Vec<_> = lines.iter().map(|line| escape_control(line)).collect();
-        let mut printer = Printer::for_changes(json);
-        printer.lines(lines.join("\n"), || value)?;
-        printer.finish()?;
-        if has_losses {
-            return Err(Failure::already_reported(Exit::Partly));
-        }
-        Ok(())
+        self
     }
 
-    fn findings(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        let mut list = |title: String, names: Vec<String>| {
-            let more = names.len().saturating_sub(NAMES_SHOWN_MAX);
-            lines.extend((!names.is_empty()).then_some(title));
-            lines.extend(
-                names
-                    .iter()
-                    .take(NAMES_SHOWN_MAX)
-                    .map(|name| format!("           {name}")),
-            );
-            lines.extend((more > 0).then(|| format!("           and {more} more")));
-        };
-        let files = self.damage.iter().map(|file| format!("{}: {}", file.path, file.what));
-        list("Damaged:".to_owned(), files.collect());
-        for (names, title) in [
-            (
-                &self.unreadable,
-                "Lost:    These objects are listed, but their bytes are gone. Write or delete them again:",
-            ),
-            (
-                &self.outdated,
-                "Lost:    The last write of these objects. They are missing, or as they were before:",
-            ),
-            (
-                &self.lost_settings,
-                "Lost:    The last change of these. Create or set them again:",
-            ),
-        ] {
-            list(title.to_owned(), names.iter().cloned().collect());
-        }
-        let title = "Lost:    Writes and deletions of about these times, whose keys are unknown:";
-        list(title.to_owned(), self.lost_periods.iter().map(Period::text).collect());
-        if self.objects_without_bucket > 0 {
-            lines.push(format!(
-                "Lost:    The entries of buckets that hold {}. Create each under its former name to reach them.",
-                amount(self.objects_without_bucket, "object")
-            ));
-        }
-        if self.damage.is_empty() {
-            lines.push("Checked: All files of rows are sound, and no segment is missing.".to_owned());
-        }
-        lines.push(format!("Saved:   {}.", amount(self.saved_objects, "object")));
-        lines.extend((self.aside.iter()).map(|aside| format!("Kept:    The former rows are in {aside}.")));
-        if self.may_be_outdated {
-            lines.push("Warning: Overwritten or deleted objects and revoked access keys may have returned.".to_owned());
-        }
-        let earlier = self.earlier_reports.iter();
-        lines.extend(earlier.map(|file| format!("Earlier: {file} names the losses that a former salvage has found.")));
-        lines
+    pub(super) fn to_file_text(&self) -> String {
+        format!("{:#}\n", serde_json::to_value(self).unwrap_or_default())
     }
 
-    fn next_steps(&self, has_losses: bool) -> Vec<String> {
-        let start = format!("Do:      Start the server on {}.", self.directory);
-        let then = match (self.is_last_copy, has_losses) {
-            (true, _) => "If the status then says that its refill is stuck, run `holdfast recover --give-up`.",
-            (_, true) => {
-                "Then look through `holdfast key list`, run `holdfast repair`, and restore what is lost from a backup."
-            }
-            _ if !self.earlier_reports.is_empty() => "Then act on the earlier report, if you have not done so yet.",
-            (_, false) => "Nothing is known to be lost. `holdfast repair` also verifies the bytes of large objects.",
-        };
-        vec![start, format!("         {then}")]
+    /// Whether something is or may be lost.
+    pub(super) fn has_losses(&self) -> bool {
+        let lists = [&self.unreadable, &self.outdated, &self.lost_settings];
+        self.may_be_outdated
+            || self.objects_without_bucket > 0
+            || !self.lost_buckets.is_empty()
+            || lists.iter().any(|names| !names.is_empty())
+    }
+}
+
+impl BucketLoss {
+    fn of(lost: &LostBucket) -> Self {
+        Self {
+            name: lost.name.clone(),
+            has_entry: lost.has_entry,
+            objects: lost.objects,
+            sample_keys: lost.sample_keys.clone(),
+            had_versions: lost.has_versions,
+            had_locks: lost.has_locks,
+        }
     }
 }
 
@@ -211,7 +227,7 @@ impl Period {
         })
     }
 
-    fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         let date = |date: &Option<String>, unknown: &str| {
             date.as_ref()
                 .map_or(unknown.to_owned(), |date| format!("{} UTC", short_date(date)))
@@ -224,28 +240,36 @@ impl Period {
     }
 }
 
+fn read(file: &Path) -> Option<MendReport> {
+    serde_json::from_slice(&std::fs::read(file).ok()?).ok()
+}
+
 fn earlier_reports(store: &Path) -> Vec<String> {
     let homes = old_copies(store).unwrap_or_default().into_iter().map(|(_, path)| path);
     let files = homes.chain([store.to_owned()]).map(|home| home.join(REPORT_FILE));
-    (files
-        .filter(|file| file.exists())
-        .map(|file| file.display().to_string()))
-    .collect()
+    let with_losses = files.filter(|file| file.exists() && read(file).is_none_or(|report| report.has_losses()));
+    with_losses.map(|file| file.display().to_string()).collect()
 }
 
-/// Whether a bucket holds the cluster's own data.
-fn is_hidden(bucket: &str) -> bool {
-    bucket.starts_with('_')
+fn is_public(bucket: &Bucket) -> bool {
+    let parse = |text: &str| AccessPolicy::stored(text, PolicyHolder::Bucket(&bucket.name)).ok();
+    let policy = bucket.access.policy.as_deref().and_then(parse);
+    policy.is_some_and(|policy| policy.is_public()) || acl_of(&bucket.access).is_public()
 }
 
 /// The object's name as `bucket/key`, or `None` if it is internal or belongs to a deleted bucket whose name was used
 /// again.
-fn object_name(registry: &Registry, key: &ObjectKey) -> Option<String> {
-    match registry.bucket_by_id(key.bucket) {
-        Some(bucket) => (!is_hidden(&bucket.name)).then(|| format!("{}/{}", bucket.name, key.key)),
-        None if key.bucket == SYSTEM_BUCKET || registry.is_past(key.bucket) => None,
-        None => Some(format!("(a lost bucket)/{}", key.key)),
-    }
+fn object_name(registry: &Registry, found: &Inventory, key: &ObjectKey) -> Option<String> {
+    let bucket = match registry.bucket_by_id(key.bucket) {
+        Some(bucket) => &bucket.name,
+        None if key.bucket == SYSTEM_BUCKET || registry.is_past(key.bucket) => return None,
+        None => (found
+            .lost_buckets
+            .get(&key.bucket)
+            .and_then(|lost| lost.name.as_deref()))
+        .unwrap_or("(a lost bucket)"),
+    };
+    (!is_hidden_bucket(bucket)).then(|| format!("{bucket}/{}", key.key))
 }
 
 fn setting_name(key: &ObjectKey) -> String {

@@ -1,5 +1,6 @@
 //! Makes a new node a member of a cluster: it founds one or joins one (rule L7).
 
+use holdfast_client::types::advice::{Advice, AdviceStep};
 use holdfast_core::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::{
@@ -13,7 +14,7 @@ use holdfast_terminal::input::secret_file::write_secret;
 use holdfast_terminal::local_node::is_loopback;
 use tracing::{info, warn};
 
-use crate::advice::AdvisedError;
+use crate::advice::{AdvisedError, start_once_with, step_at};
 use crate::config::{BootstrapMode, LostDiskAction, ServerConfig};
 use crate::server::data_dir::DataDir;
 use crate::server::worker::{NodeProgress, Worker};
@@ -151,11 +152,20 @@ pub fn check_no_store(config: &ServerConfig) -> Result<(), Failure> {
         return Ok(());
     }
     let identity = holdfast_node::identity::directory(&config.data);
-    Err(Failure::new(
+    let restore = step_at(
+        "restore_identity",
+        "restore the identity directory from a backup",
+        &identity,
+    );
+    let replace = "move the data directory away, join with an empty one, and replace this node";
+    let found = start_once_with("give-up").followed_by(
+        ", but only if this was the cluster's only node: it founds a new cluster with a new root key, which serves the store",
+    );
+    Err(Failure::advising(
         format!("{} is missing, though this node has a store", identity.display()),
-        "restore the identity directory from a backup; without one, move the data directory away, join with an empty \
-         one, and replace this node. Only if this was the cluster's only node, start it once with --disk-lost=give-up: \
-         it founds a new cluster with a new root key, which serves the store",
+        Advice::first([restore])
+            .otherwise([AdviceStep::new("other", replace)])
+            .otherwise([found]),
     ))
 }
 

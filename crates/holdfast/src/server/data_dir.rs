@@ -6,6 +6,7 @@
 //! DIR/identity.*      a founding or joining that is not complete
 //! DIR/store/          objects
 //! DIR/store.*         a store that was set aside; never served
+//! DIR/store.unfinished  marks a copy that `holdfast salvage --to` has not finished
 //! DIR/root-key        root access key of the cluster, for the operator (mode 0600)
 //! DIR/admin-token     token for REST, for the operator (mode 0600)
 //! DIR/gateway-token   token with which gateways connect, for the operator (mode 0600)
@@ -18,13 +19,15 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use holdfast_client::types::advice::{Advice, AdviceStep};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::has_peers;
 use holdfast_terminal::failure::Failure;
 
+use crate::advice::{salvage_to_new, step_at};
 use crate::config::volume::holds_node;
 use crate::server::master_key::WRAPPED_KEYS_FILE;
-use crate::server::{GATEWAY_TOKEN_FILE, JOIN_TOKEN_FILE};
+use crate::server::{GATEWAY_TOKEN_FILE, JOIN_TOKEN_FILE, unfinished_copy};
 use rustix::fs::{Access, FallocateFlags, access, fallocate};
 use rustix::io::Errno;
 
@@ -57,11 +60,6 @@ const VOLUME_NAMES: [&str; 9] = [
 /// The name prefix of former stores, which a release before 0.4.0 or an operator has set aside.
 const SET_ASIDE_PREFIX: &str = "store.";
 
-/// The advice for a failed disk. Copying comes first, because fsck may drop the files that it cannot mend (rule R6).
-const SAVE_FAILED_DISK: &str = "copy what can be read to a new disk (`cp -a`), and start there. Or, for a single node, \
-                                run `holdfast salvage DIR --to NEW`. If that fails, try fsck. If the kernel's log shows \
-                                no error, mount the disk writable";
-
 /// A data directory that this process has locked.
 #[derive(Debug)]
 pub struct DataDir {
@@ -71,8 +69,14 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Creates the directory if needed, and locks it.
+    /// Creates the directory if needed, and locks it. Refuses the unfinished copy of a salvage.
     pub fn open(path: &Path) -> Result<Self, Failure> {
+        unfinished_copy::refuse(path)?;
+        Self::open_as_target(path)
+    }
+
+    /// Like [`Self::open`], for the salvage that writes a copy into the directory.
+    pub fn open_as_target(path: &Path) -> Result<Self, Failure> {
         create_directory(path)?;
         check_content(path)?;
         let lock = path.join("lock");
@@ -182,6 +186,7 @@ impl DataDir {
 pub fn check(path: &Path) -> Result<(), Failure> {
     let existing = path.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
     if existing == path {
+        unfinished_copy::refuse(path)?;
         check_content(path)?;
     }
     access(existing, Access::WRITE_OK | Access::EXEC_OK).map_err(|error| not_writable(path, &error.into()))
@@ -261,21 +266,28 @@ pub fn belongs_to_volume(name: &str) -> bool {
 
 fn not_writable(path: &Path, error: &std::io::Error) -> Failure {
     let is_disk_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+    let what = format!("the data directory {} cannot be used: {error}", path.display());
     // Never advises another directory to a node that has data, because it would found an empty cluster there.
     let advice = match (error.kind(), holds_node(path)) {
-        _ if Errno::from_io_error(error) == Some(Errno::IO) => SAVE_FAILED_DISK,
-        (ErrorKind::ReadOnlyFilesystem, true) => SAVE_FAILED_DISK,
+        _ if Errno::from_io_error(error) == Some(Errno::IO) => return Failure::advising(what, save_failed_disk(path)),
+        (ErrorKind::ReadOnlyFilesystem, true) => return Failure::advising(what, save_failed_disk(path)),
         (_, true) if is_disk_full => "free some space there",
         (_, true) => "make it writable for this user (chown)",
         (ErrorKind::ReadOnlyFilesystem, false) => "mount it writable, or choose another data directory",
         _ if is_disk_full => "free some space there, or choose another data directory",
         _ => "make it writable for this user (chown), or choose another data directory",
     };
-    Failure::new(
-        format!("the data directory {} cannot be used: {error}", path.display()),
-        advice,
-    )
-    .disk_full(is_disk_full)
+    Failure::new(what, advice).disk_full(is_disk_full)
+}
+
+/// The advice for a failed disk. Copying comes first, because fsck may drop the files that it cannot mend (rule R6).
+fn save_failed_disk(path: &Path) -> Advice {
+    let copy = step_at("copy_disks", "copy what can be read to a new disk (`cp -a`)", path);
+    let mount = "mount the disk writable if the kernel's log shows no error";
+    Advice::first([copy, AdviceStep::new("start", "start there")])
+        .otherwise([salvage_to_new(path)])
+        .otherwise([step_at("fsck", "try fsck", path)])
+        .otherwise([step_at("mount_disk", mount, path)])
 }
 
 #[cfg(test)]

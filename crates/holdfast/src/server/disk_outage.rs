@@ -11,17 +11,22 @@ use holdfast_store::StoreFailure;
 use holdfast_terminal::failure::Failure;
 use tracing::{error, info};
 
-use crate::advice::AdvisedError;
+use crate::advice::store_failure;
 use crate::config::{ServerConfig, probe};
 use crate::server::signals::Signals;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits until the disk answers again, so that the node can restart. Returns `failure` if a stop is requested first.
-pub async fn outlast_hang(node: &RunningNode, failure: StoreFailure, signals: &mut Signals) -> Result<(), Failure> {
+pub async fn outlast_hang(
+    node: &RunningNode,
+    data: &std::path::Path,
+    failure: StoreFailure,
+    signals: &mut Signals,
+) -> Result<(), Failure> {
     tokio::select! {
         biased;
-        () = signals.stop_requested() => return Err(failure.into_failure()),
+        () = signals.stop_requested() => return Err(store_failure(&failure, data)),
         () = node.outlast_hang() => {}
     }
     info!("the disk answers again, so this node restarts");

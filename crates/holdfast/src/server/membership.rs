@@ -7,7 +7,7 @@ use holdfast_node::runtime::{RunningNode, StartError};
 use holdfast_terminal::failure::{Exit, Failure};
 use tracing::{error, info};
 
-use crate::advice::AdvisedError;
+use crate::advice::removed_advice;
 use crate::server::signals::Signals;
 use crate::server::witness;
 
@@ -79,9 +79,9 @@ pub async fn end(was_drained: bool, signals: &mut Signals) -> Result<(), Failure
              directory, which holds the cluster's keys"
         );
     } else if is_container {
-        error!(advice = removed.advice(), "{removed}");
+        error!(advice = removed_advice().text(), "{removed}");
     } else {
-        return Err(removed.into_failure().exit(Exit::Denied));
+        return Err(Failure::advising(removed.to_string(), removed_advice()).exit(Exit::Denied));
     }
     if is_container {
         signals.stop_requested().await;

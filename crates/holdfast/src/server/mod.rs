@@ -28,11 +28,13 @@ mod secrets;
 pub mod service;
 pub mod signals;
 pub mod supervisor;
+pub mod unfinished_copy;
 pub mod warnings;
 pub mod welcome;
 mod witness;
 pub mod worker;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,7 +52,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
-use crate::advice::AdvisedError;
+use crate::advice::{AdvisedError, start_failure, store_failure};
 use crate::allocator;
 use crate::config::{LostDiskAction, ServerConfig};
 use client_limits::ClientLimits;
@@ -184,7 +186,7 @@ pub async fn run_node(
             RunningNode::start_on(
                 node_config,
                 listener,
-                gossip.map_err(|error| StartError::NodePort(error).into_failure())?,
+                gossip.map_err(|error| start_failure(&StartError::NodePort(error), &config.data))?,
             )
             .await
         }
@@ -192,14 +194,16 @@ pub async fn run_node(
     };
     let node = match started {
         // Restarts after a disk hang during the start: the start has returned, so the disk answers again.
-        Err(_) if matches!(stop_reason(&end), Ok(NodeEnd::DiskHung(_))) => return Ok(NodeOutcome::Restart),
+        Err(_) if matches!(stop_reason(&end, &config.data), Ok(NodeEnd::DiskHung(_))) => {
+            return Ok(NodeOutcome::Restart);
+        }
         Err(error) if error.is_disk_full() => return Ok(NodeOutcome::DiskFull(error.to_string())),
         Err(StartError::Removed) => return Ok(NodeOutcome::Left { was_drained: false }),
         Err(error @ StartError::Store(OpenError::Metadata { .. })) => {
-            return Ok(NodeOutcome::Refused(error.into_failure()));
+            return Ok(NodeOutcome::Refused(start_failure(&error, &config.data)));
         }
         Err(StartError::NodeState) if data_dir.condemn_damaged_rows(&own_identity) => return Ok(NodeOutcome::Restart),
-        started => started.map_err(AdvisedError::into_failure)?,
+        started => started.map_err(|error| start_failure(&error, &config.data))?,
     };
     if let Some(worker) = worker {
         worker.report(NodeProgress::Running(node.clone()));
@@ -209,7 +213,7 @@ pub async fn run_node(
     let mut sentinel = None;
     let served = tokio::select! {
         () = node.wait_until_confirmed() => serve(setup, &node, signals, end, &mut sentinel).await,
-        _ = end.changed() => stop_reason(&end),
+        _ = end.changed() => stop_reason(&end, &config.data),
         () = signals.stop_requested() => Ok(NodeEnd::Requested),
     };
     search.abort();
@@ -256,7 +260,8 @@ async fn end_node(
     let next = match reason {
         NodeEnd::DiskFull(failure) => return Ok(NodeOutcome::DiskFull(failure.to_string())),
         NodeEnd::DiskHung(failure) => {
-            return (disk_outage::outlast_hang(node, failure, signals).await).map(|()| NodeOutcome::Restart);
+            return (disk_outage::outlast_hang(node, data_dir.path(), failure, signals).await)
+                .map(|()| NodeOutcome::Restart);
         }
         NodeEnd::ImportFailed(failure) => return Err(failure),
         NodeEnd::Drained => return Ok(NodeOutcome::Left { was_drained: true }),
@@ -456,7 +461,7 @@ async fn serve(
             }
             Ok(NodeEnd::Requested)
         }
-        _ = end.changed() => stop_reason(&end),
+        _ = end.changed() => stop_reason(&end, &config.data),
         () = node.handed_over() => {
             frontends.delay_stop(SignalRequest::StopAfterDelay, config.shutdown_delay, signals).await;
             Ok(NodeEnd::Drained)
@@ -490,7 +495,7 @@ async fn serve(
     tokio::select! {
         kept = membership::depart(node) => Err(kept),
         () = signals.stop_requested() => Ok(NodeEnd::Requested),
-        _ = end.changed() => match stop_reason(&end)? {
+        _ = end.changed() => match stop_reason(&end, &config.data)? {
             NodeEnd::Removed => reason,
             other => Ok(other),
         },
@@ -519,7 +524,7 @@ fn api_config(setup: NodeSetup<'_>, node: &RunningNode) -> ApiConfig {
 }
 
 /// Why the node stopped by itself.
-fn stop_reason(end: &watch::Receiver<Option<StopReason>>) -> Result<NodeEnd, Failure> {
+fn stop_reason(end: &watch::Receiver<Option<StopReason>>, data: &Path) -> Result<NodeEnd, Failure> {
     let advice = "check the disk and the log, then start this node again";
     match end.borrow().clone() {
         Some(StopReason::Removed) => Ok(NodeEnd::Removed),
@@ -541,7 +546,7 @@ fn stop_reason(end: &watch::Receiver<Option<StopReason>>) -> Result<NodeEnd, Fai
         Some(StopReason::StoreFailed(error)) => {
             // A failure that would recur exits with the usage code, so the supervisors in deploy/ do not restart it.
             let exit = if error.comes_again { Exit::Usage } else { Exit::Failed };
-            Err(error.into_failure().exit(exit))
+            Err(store_failure(&error, data).exit(exit))
         }
         None => Err(Failure::new("the node stopped without a reason", advice)),
     }

@@ -75,6 +75,12 @@ pub enum ClusterCommand {
         #[command(flatten)]
         rest: RestArgs,
     },
+    /// Declare that the lifecycle rules and locks are right after a salvage. Objects then expire
+    /// again
+    ResumeExpiry {
+        #[command(flatten)]
+        rest: RestArgs,
+    },
     #[command(flatten)]
     Layout(LayoutCommand),
     Defaults(ClusterDefaultsArgs),
@@ -91,6 +97,7 @@ pub async fn run(command: ClusterCommand, json: bool) -> Result<(), Failure> {
         ClusterCommand::Events { rest } => events(&rest, json).await,
         ClusterCommand::FreeSpace { rest } => free_space::run(&rest, json).await,
         ClusterCommand::AcceptClock { rest } => accept_clock(&rest, json).await,
+        ClusterCommand::ResumeExpiry { rest } => resume_expiry(&rest, json).await,
         ClusterCommand::Layout(command) => layout::run(command, json).await,
         ClusterCommand::RenameHost(args) => rename_host::run(&args, json).await,
         ClusterCommand::Defaults(args) => defaults::run(args, json).await,
@@ -102,6 +109,18 @@ async fn accept_clock(rest: &RestArgs, json: bool) -> Result<(), Failure> {
     let answer = rest.client()?.accept_clock().await?;
     let mut out = Printer::for_changes(json);
     let text = format!("The cluster accepts that it is {}. Expiry resumes.", answer.time);
+    out.line(text, || answer.into_json())?;
+    out.finish()
+}
+
+async fn resume_expiry(rest: &RestArgs, json: bool) -> Result<(), Failure> {
+    let answer = rest.client()?.resume_expiry().await?;
+    let mut out = Printer::for_changes(json);
+    let text = if answer.was_paused {
+        "Expiry resumes."
+    } else {
+        "No salvage has paused expiry."
+    };
     out.line(text, || answer.into_json())?;
     out.finish()
 }

@@ -8,7 +8,9 @@ use crate::error::Error;
 use crate::rest::answer::field;
 use crate::rest::problem::unreadable;
 use crate::rest::{Call, EventReader, RestAnswer, RestClient};
-use crate::types::cluster::{AcceptedClock, ClusterJson, FreeingSpace, JoinInvitation, MaintenanceState};
+use crate::types::cluster::{
+    AcceptedClock, ClusterJson, FreeingSpace, JoinInvitation, MaintenanceState, ResumedExpiry,
+};
 use crate::types::layout::{ChangeApplied, ChangePreviewed, ChangeRequest, HostRenaming, LayoutStatus};
 use crate::types::objects::ObjectPage;
 use crate::types::protection::MaintenancePreview;
@@ -48,6 +50,12 @@ impl RestClient {
     /// Creates a token with which new nodes join.
     pub async fn create_join_token(&self) -> Result<RestAnswer<JoinInvitation>, Error> {
         self.ask(Call::new(Method::POST, &["cluster", "join-token"]).empty_json())
+            .await
+    }
+
+    /// Resumes the expiry that a salvage has paused.
+    pub async fn resume_expiry(&self) -> Result<RestAnswer<ResumedExpiry>, Error> {
+        self.ask(Call::new(Method::POST, &["cluster", "resume-expiry"]).empty_json())
             .await
     }
 

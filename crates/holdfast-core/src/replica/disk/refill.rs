@@ -17,7 +17,7 @@ use crate::replica::step::Step;
 use crate::types::bucket::{BucketState, Copies};
 use crate::types::ids::{NodeId, Partition, SYSTEM_BUCKET};
 use crate::types::member::facts::Trust;
-use crate::types::old_copy::{OldRecordsCursor, ROLLED_BACK_KEY};
+use crate::types::old_copy::{LAST_COPY_KEY, OldRecordsCursor, ROLLED_BACK_KEY};
 use crate::types::place::Place;
 use crate::types::storage::{Batch, Space, Storage};
 use crate::wire::effect::{Effect, Notice};
@@ -27,6 +27,8 @@ use crate::wire::effect::{Effect, Notice};
 pub struct RefillStatus {
     /// The disk was an old copy. It has kept its pieces, and its records have been moved aside.
     pub is_rolled_back: bool,
+    /// The disk was mended by `holdfast salvage --as-last-copy`, so it has its intact rows, with those of the registry.
+    pub is_last_copy: bool,
     /// The refill has copied from every reachable member with complete data, but needs further members to finish.
     pub is_stuck: bool,
     /// This disk has no row of the registry, and no sound member is up that could supply one (rule U4).
@@ -77,6 +79,7 @@ impl RefillState {
         Self {
             status: RefillStatus {
                 is_rolled_back: is_rolled_back(storage),
+                is_last_copy: matches!(storage.get(Space::Meta, LAST_COPY_KEY), Ok(Some(_))),
                 ..RefillStatus::default()
             },
             fellows: ids.iter().map(|id| NodeId(u64::from_be_bytes(*id))).collect(),
@@ -224,8 +227,10 @@ impl Disk<'_> {
     }
 
     pub(super) fn forget_refill(&mut self) {
-        if core::mem::take(&mut self.state.refill).status.is_rolled_back {
+        let status = core::mem::take(&mut self.state.refill).status;
+        if status.is_rolled_back || status.is_last_copy {
             let mut batch = Batch::default();
+            batch.remove(Space::Meta, LAST_COPY_KEY.to_vec());
             batch.remove(Space::Meta, ROLLED_BACK_KEY.to_vec());
             self.write_changes(batch);
         }

@@ -21,6 +21,7 @@ mod source;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use holdfast_core::types::ids::ClusterId;
 use holdfast_terminal::confirm::{can_ask, confirm};
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
@@ -34,6 +35,11 @@ use registry::RegistryDifferences;
 use report::SalvageReport;
 pub use set_aside::with_owners;
 use source::SourceDisk;
+
+/// The cluster that answers at the shell's REST endpoint, if there is one.
+pub async fn answering_cluster(rest: &RestArgs) -> Option<ClusterId> {
+    TargetCluster::connect(rest).await.ok().map(|cluster| cluster.id)
+}
 
 /// What the operator has agreed to on the command line.
 #[derive(Clone, Copy)]
