@@ -1660,12 +1660,12 @@ FindingKind: TypeAlias = Literal[
     "data_loss", "chunk_short", "unavailable", "witness_full", "master_key_missing", "certificate_expired", "master_key_file_changed",
     "vault_key_rejected", "checksums_differ", "master_key_forgotten", "deletion_refused", "node_unreachable", "node_down", "disk_failed",
     "disk_stalled", "disk_full", "change_stuck", "second_copy_missing", "unsalvaged", "refilling", "empty_slots", "clock_off",
-    "clock_jumped", "vault_refused", "vault_sealed", "vault_unreachable", "event_queue_full", "maintenance", "changing", "witness_low",
-    "copies_missing", "fragments_missing", "catching_up", "writes_waiting", "strays_stay", "coding_mismatch", "events_waiting",
-    "audit_failing", "audit_dropped", "replication_behind", "policy_unenforced", "key_outside_vault", "import_stalled", "import_outdated",
-    "restore_unfinished", "backup_old", "past_key_expiring", "disk_low", "disk_size_unknown", "garbage_backlog", "certificate_expiring",
-    "unsafe_no_sync", "versions_differ", "repairing", "single_copy", "shared_drive", "witness_shares_host", "witness_stands_in",
-    "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+    "clock_jumped", "expiry_paused", "vault_refused", "vault_sealed", "vault_unreachable", "event_queue_full", "maintenance", "changing",
+    "witness_low", "copies_missing", "fragments_missing", "catching_up", "writes_waiting", "strays_stay", "coding_mismatch",
+    "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "policy_unenforced", "key_outside_vault", "import_stalled",
+    "import_outdated", "restore_unfinished", "backup_old", "past_key_expiring", "disk_low", "disk_size_unknown", "garbage_backlog",
+    "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy", "shared_drive", "witness_shares_host",
+    "witness_stands_in", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
 ]
 
 

@@ -60,7 +60,7 @@ pub use crate::replica::disk::refill::{RefillStatus, RefillWaits};
 pub use crate::replica::hints::index::Owed;
 pub use crate::replica::layouts::{HandoverStage, stored_layout};
 pub use crate::replica::old_records::OldRecords;
-pub use crate::replica::reconcile::{Reconciled, is_unstarted, reconcile, written_ms};
+pub use crate::replica::reconcile::{Reconciled, is_condemned, is_unstarted, reconcile, written_ms};
 pub use crate::replica::rows::counts::count_orphans;
 pub use crate::replica::rows::size_sample::SizeSample;
 pub use crate::replica::rows::versions::rebuild::check_version_index;

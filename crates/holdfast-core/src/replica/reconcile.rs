@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::registry::{Registry, RegistryEntry, StoredSetting};
 use crate::replica::buckets::read_entry;
-use crate::replica::disk::identity::IDENTITY_KEY;
+use crate::replica::disk::identity::{DataState, IDENTITY_KEY, Identity};
 use crate::replica::old_records::OldRows;
 use crate::replica::rows::counts::count_key;
 use crate::replica::rows::held::Held;
@@ -52,6 +52,13 @@ pub fn written_ms(row: &[u8]) -> Option<u64> {
 #[must_use]
 pub fn is_unstarted(rows: &dyn OldRows) -> bool {
     rows.row(Space::Meta, IDENTITY_KEY) == Ok(None)
+}
+
+/// Whether these rows have proved to be an old copy, so that a start would set them aside (rule S1).
+#[must_use]
+pub fn is_condemned(rows: &dyn OldRows) -> bool {
+    let row = rows.row(Space::Meta, IDENTITY_KEY).ok().flatten();
+    (row.and_then(|row| Identity::decode(&row))).is_some_and(|(identity, _)| identity.disk == DataState::Old)
 }
 
 /// Reconciles rows that have all passed their checksums. No node may be running on them.

@@ -17,6 +17,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use holdfast_core::node::is_condemned;
 use holdfast_core::salvage::{OldRows, registry_of, shares_bucket};
 use holdfast_core::types::damage::SCRUB_DUE_KEY;
 use holdfast_core::types::ids::ObjectKey;
@@ -222,8 +223,9 @@ fn is_rolled_back(rows: &OldStore) -> bool {
     rows.get(Space::Meta, ROLLED_BACK_KEY).is_some()
 }
 
+/// Whether the store has rows that it does not use, or that its next start would set aside.
 fn has_rows_aside(sources: &[OldStore]) -> bool {
-    sources.len() > 1 || sources.iter().any(is_rolled_back)
+    sources.len() > 1 || sources.iter().any(|rows| is_rolled_back(rows) || is_condemned(rows))
 }
 
 /// Opens the store, and then each set of rows that it has set aside and not refilled yet, the latest first.

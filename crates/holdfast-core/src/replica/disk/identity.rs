@@ -160,7 +160,7 @@ impl Identity {
         row.into()
     }
 
-    pub(super) fn decode(row: &[u8]) -> Option<(Self, bool)> {
+    pub(in crate::replica) fn decode(row: &[u8]) -> Option<(Self, bool)> {
         let (born_ms, disk) = match (row.first()?, row.len()) {
             // Version 1 of the identity row has no creation time.
             (1, 42) => (0, DataState::Whole),
