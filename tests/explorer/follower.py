@@ -75,7 +75,7 @@ class Follower:
         words += ["--yes"] * (step.kind not in WITHOUT_QUESTION and "--yes" not in words)
         if not (open_words := list(filter(PLACEHOLDER.fullmatch, words))):
             return [words]
-        values = [world.old_disks()] if step.kind == "salvage" else []
+        values = [[path for path in world.old_disks() if str(path) not in words]] if step.kind == "salvage" else []
         if step.kind == "salvage_as_last_copy":
             hosts = [host for host in hosts_in(world, step) if host not in world.stopped]
             values = [[world.paths[member] for member in world.members_of(host)] for host in hosts]

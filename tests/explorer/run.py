@@ -71,6 +71,8 @@ class Run:
         self.follower, self.ledger, self.last_status = Follower(self), Ledger(), None
         # The subjects whose last copy a snapshot has replaced, and the members whose data a step has harmed.
         self.restored, self.struck, self.has_reduced = set(), set(), False
+        # The last reads. One that fails as it did then is not tried again.
+        self.seen = {}
         # What has happened in this run, for the tally.
         self.counts = Counter()
 
@@ -121,7 +123,8 @@ class Run:
         for attempt in range(READ_ATTEMPTS):
             time.sleep(READ_PAUSE_S if attempt and asked else 0)
             seen |= clients.read_all(machine, asked)
-            asked = [subject for subject in asked if isinstance(seen[subject], Unreadable)]
+            asked = [subject for subject in asked if isinstance(seen[subject], Unreadable) and seen[subject] != self.seen.get(subject)]
+        self.seen = seen
         self.log(f"reads through {machine.host}; wrong: {', '.join(f'{one} is {state}' for one, state in self.ledger.wrong(seen).items())}")
         return seen
 
