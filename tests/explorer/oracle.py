@@ -132,7 +132,7 @@ def check_verdict(done, seen):
 def check_kept(done, ledger, whole, seen):
     """A change that has succeeded must have kept every object that had an intact copy."""
     if dropped := {subject: state for subject, state in unreadable_in(ledger.wrong(seen)).items() if subject in whole}:
-        raise Violation(FALSE_VERDICT, f"{done} has ended with 0, and has dropped the last intact copy of {some_of(dropped)}")
+        raise Violation(FALSE_VERDICT, f"{done} has ended with 0, but objects that had an intact copy fail: {some_of(dropped)}")
 
 
 def check_erased(ledger, before, after):

@@ -1,4 +1,4 @@
-"""The shortest forms of sequences that have cost data. Each comment says what release 0.5.0 did."""
+"""The shortest forms of sequences that have cost data. Each comment says what went wrong in release 0.5.0."""
 
 import pytest
 from fixtures.cluster import reserved_ports
