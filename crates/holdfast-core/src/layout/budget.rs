@@ -241,7 +241,7 @@ impl Layout {
         of_buckets.chain([(new.n, new.w)]).map(effective).collect()
     }
 
-    fn quorums_of(&self, facts: &CodeFacts) -> QuorumsInUse {
+    pub(super) fn quorums_of(&self, facts: &CodeFacts) -> QuorumsInUse {
         let settings = facts.buckets.iter().map(|row| self.settled_settings(*row));
         settings.map(|bucket| (bucket.n, bucket.w)).collect()
     }

@@ -125,6 +125,23 @@ impl Layout {
         self.moving.is_some_and(|moving| moving.are_rows_whole)
     }
 
+    /// Whether losing these members exceeds the budget only because single copies were accepted, and the handover after
+    /// that has not ended. All records and small bodies then survive. The layout no longer says which server was absent,
+    /// so it cannot tell whether the single copies lie on these members.
+    #[must_use]
+    pub fn risks_only_single_copies(&self, lost: &[NodeId], facts: &CodeFacts) -> bool {
+        self.follows_single_copies() && {
+            let unsound = self.unsound_members(&lost.iter().copied().collect(), facts);
+            let at_rest = Self {
+                moving: None,
+                ..self.clone()
+            };
+            let quorums = self.quorums_of(facts);
+            self.cover(&unsound, &quorums, facts.planted).is_none()
+                && at_rest.cover(&unsound, &quorums, facts.planted).is_some()
+        }
+    }
+
     /// The next layout once all uncovered members have returned. Chunks get two copies again, and the budget stays
     /// spent until a handover has made the missing ones.
     #[must_use]

@@ -9,6 +9,7 @@ use super::outage::Outage;
 use super::proposal::{RecoveryPlan, RecoveryStep};
 use super::recovery::NextStep;
 use super::{ClusterHealth, FindingKind, HealthFinding, HealthLevel, IdleDiskHealth};
+use crate::layout_change::ONLY_SINGLE_COPIES_AT_RISK;
 use crate::wording::sentence;
 
 pub struct HealthDiagnosis {
@@ -207,8 +208,9 @@ impl ClusterHealth<'_> {
         };
         let protection = self.protection();
         let margin = match &protection.sentence {
-            _ if protection.is_exceeded => "Some writes may exist only on what is missing.",
-            sentence => sentence,
+            sentence if !protection.is_exceeded => sentence,
+            _ if self.risks_only_single_copies() => &format!("{ONLY_SINGLE_COPIES_AT_RISK}."),
+            _ => "Some writes may exist only on what is missing.",
         };
         format!("{requests} {margin}{stale}")
     }

@@ -167,6 +167,12 @@ impl ClusterHealth<'_> {
                  a snapshot.",
                 "Keep the old disks for `holdfast salvage OLD_DISK` until you know that no object is missing.",
             ],
+            // The preview's warning, which follows, says which objects are at risk.
+            RecoveryStep::GiveUp if self.risks_only_single_copies() => &[
+                "This needs `--give-up` only because the second copies were not all confirmed after single copies were \
+                 accepted.",
+                "Keep the old disks for `holdfast salvage OLD_DISK` until `holdfast repair` finds nothing lost.",
+            ],
             RecoveryStep::GiveUp => &[
                 "Writes that only the missing disks hold are lost, and nobody can list them all.",
                 "Keep the old disks, which may hold the last copies: `holdfast salvage OLD_DISK` can still save those.",

@@ -27,6 +27,13 @@ impl ClusterHealth<'_> {
         (self.members_up()).any(|member| self.layout.uncovered_members().contains(&member.id))
     }
 
+    /// Whether the present losses exceed the budget only for chunks that had no second copy yet when a server failed.
+    pub(super) fn risks_only_single_copies(&self) -> bool {
+        let losses = self.losses();
+        let lost = Vec::from_iter(&losses.down | &losses.damaged);
+        self.layout.risks_only_single_copies(&lost, &self.code_facts())
+    }
+
     /// How many chunks have a single copy. Each has a hint on exactly one member, so the reports add up.
     pub(super) fn single_copy_count(&self) -> u64 {
         let counts = self.reporting().filter_map(|(_, report)| report.single_copies);

@@ -10,7 +10,7 @@ use holdfast_core::types::ids::NodeId;
 
 use super::refusal::{member_noun, members_text};
 use super::tolerance::group_sizes;
-use super::{NamedBucket, SharedDrives, member_names};
+use super::{NamedBucket, ONLY_SINGLE_COPIES_AT_RISK, SharedDrives, member_names};
 use crate::wording::{counted, join_names};
 
 /// Builds the status's figures and sentences from the failure budget.
@@ -41,7 +41,9 @@ pub(crate) fn protection(
     let mut shown = Protection::default();
     shown.sentence = budget_sentence(layout, budget);
     shown.notes.extend(drives.note(layout, of_members));
-    if budget.is_exceeded {
+    if layout.risks_only_single_copies(&Vec::from_iter(&losses.down | &losses.damaged), facts) && budget.is_exceeded {
+        shown.notes.push(format!("{ONLY_SINGLE_COPIES_AT_RISK}."));
+    } else if budget.is_exceeded {
         shown
             .notes
             .push("Some writes may exist only on what is down or lost.".to_owned());

@@ -18,8 +18,8 @@ use super::refusal::{leaves_no_copy, member_noun, members_text};
 use super::tolerance::{bucket_codes, group_sizes, tolerances};
 use super::zones::{with_durable_zones, zone_advice};
 use super::{
-    NamedBucket, SharedDrives, gets_new_witness, largest_n, member_names, one_disk_warning, partition_counts,
-    role_name, settings_text, throttled_unit,
+    NamedBucket, ONLY_SINGLE_COPIES_AT_RISK, SharedDrives, gets_new_witness, largest_n, member_names, one_disk_warning,
+    partition_counts, role_name, settings_text, throttled_unit,
 };
 use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::{bytes_text, copies_text, counted, duration_text, join_names};
@@ -183,6 +183,9 @@ impl PlannedChange<'_> {
     /// out: it is in all partitions, and every member has a copy of it.
     fn endangered_objects(&self) -> [Vec<u16>; 2] {
         let (removed, mut quorums) = (self.removed(), self.quorums.clone());
+        if self.before.risks_only_single_copies(&removed, self.code_facts) {
+            return Default::default();
+        }
         quorums.retain(|(n, _)| *n != N_ALL);
         let has_no_copy = |partition: &Partition| leaves_no_copy(self.before, self.buckets, &removed, *partition);
         let at_risk = self.before.at_risk_with(&removed, &quorums, self.code_facts);
@@ -324,7 +327,9 @@ impl PlannedChange<'_> {
                 percent(&preview.partitions_outdated)
             ));
         }
-        if self.before.is_registry_at_risk(&self.removed()) {
+        if self.before.risks_only_single_copies(&self.removed(), self.code_facts) {
+            warnings.push(format!("{ONLY_SINGLE_COPIES_AT_RISK}."));
+        } else if self.before.is_registry_at_risk(&self.removed()) {
             warnings.push("The latest changes of buckets, access keys and settings may be undone.".to_owned());
         }
         let is_new = |node: &NodeId| self.before.role(*node) != Some(MemberRole::Gone);

@@ -6,7 +6,7 @@ use holdfast_core::types::ids::{BucketId, NodeId, Partition};
 use holdfast_s3::encoding::time::iso_date;
 use http::StatusCode;
 
-use super::witness::witness_misfit;
+use super::witness::{ONLY_SINGLE_COPIES_AT_RISK, witness_misfit};
 use super::{NamedBucket, member_names};
 use crate::layout_change::ChangeRefusal;
 use crate::wording::{copies_text, counted};
@@ -168,6 +168,8 @@ pub(crate) fn what_is_at_risk(
         format!("Objects of any age are at risk: too few copies or fragments are left in {destroyed} partitions")
     } else if let Some(damaged) = damaged {
         format!("Objects of any age are at risk if they have damage on {damaged}. `holdfast repair` lists them")
+    } else if layout.risks_only_single_copies(&lost, facts) {
+        ONLY_SINGLE_COPIES_AT_RISK.to_owned()
     } else if layout.is_moving_chunks() {
         "Objects of any age are at risk if that change has not reached them".to_owned()
     } else {

@@ -369,7 +369,20 @@ fn single_copies_are_counted_until_the_server_has_them() {
         );
 
         story.report(1).single_copies = Some(1);
-        story.without_server().finds(kind, "1 chunk has only one copy.");
+        let story = story.without_server();
+        story.finds(kind, "1 chunk has only one copy.");
+        for text in [story.diagnosis().risk, story.budget()] {
+            assert!(
+                text.contains("Records, deletions and small objects are safe."),
+                "{text}"
+            );
+        }
+        let witness = story.witness() as usize;
+        let risk = story.down(witness, 60).diagnosis().risk;
+        assert!(
+            risk.contains("Some writes may exist only on what is missing."),
+            "{risk}"
+        );
     }
 }
 
