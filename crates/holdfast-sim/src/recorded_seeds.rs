@@ -67,6 +67,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::OlderStampTaken, &[Members], &[Loss], 1),
     (Planted::CoordinatorKeepsOldHomes, &[Members], &[Loss], 1),
     (Planted::DroppedUnconfirmed, &[Members], &[Loss], 95),
+    (Planted::ConfirmedUnread, &[Copies], &[Loss], 0),
     (Planted::HintsNotRedirected, &[Members], &[Partition], 4),
     (Planted::GoodbyeAfterFailure, &[Plain], &[DiskRefusesWrites], 0),
     (Planted::VersionIdIgnoresContent, &[Versions], &[Loss], 1),

@@ -104,6 +104,11 @@ impl AntiEntropyStep<'_> {
         }
     }
 
+    /// Whether this disk is about to set its rows aside, because nothing stands in the way but the time that this takes.
+    pub(crate) const fn prepares_to_put_rows_aside(&self) -> bool {
+        self.anti_entropy.damage.is_lasting() && self.anti_entropy.lasting.preparation.is_some()
+    }
+
     /// The other members that hold rows, and that nobody has removed.
     fn other_holders(&self) -> impl Iterator<Item = NodeId> {
         let (layout, me) = (self.layout(), self.me());

@@ -42,6 +42,8 @@ pub(crate) struct ReadRepairOp {
     copies: Vec<(NodeId, Record)>,
     bodies: Vec<(Dot, Bytes)>,
     is_own_damaged: bool,
+    /// This node's record and its intact bodies, if only other bodies are damaged.
+    own_remains: Option<RecordCopy>,
     /// The other homes that have answered the read, including those that hold nothing.
     answered: Vec<NodeId>,
     /// The other homes that have answered that their copy of the key is damaged.
@@ -74,6 +76,7 @@ impl ReadRepairOp {
         }
         let now_us = step.now().mono_us;
         step.anti_entropy.repairing.insert(place.clone(), now_us);
+        step.rows_mut().note_repair_begun(place);
         let op = Self {
             id: step.new_op(),
             place: place.clone(),
@@ -82,6 +85,7 @@ impl ReadRepairOp {
             copies: Vec::new(),
             bodies: Vec::new(),
             is_own_damaged: false,
+            own_remains: None,
             answered: Vec::new(),
             damaged: Vec::new(),
             sent: Vec::new(),
@@ -144,9 +148,10 @@ impl ReadRepairOp {
             .filter(|(dot, _)| merged.find(*dot).is_some())
             .cloned()
             .collect();
-        let complete = merged.siblings().iter().all(|sibling| {
-            sibling.content.body_length().is_none() || bodies.iter().any(|(dot, _)| *dot == sibling.dot)
-        });
+        let complete = merged.has_bodies_in(&bodies);
+        if self.is_own_damaged && self.has_read_all_homes(step) && !(complete && self.is_mended_by(&merged)) {
+            step.rows_mut().note_beyond_repair(&self.place);
+        }
         if merged.context().is_empty() || !complete {
             self.is_partial |= self.is_own_damaged || !complete;
             return self.finish(step);
@@ -157,7 +162,7 @@ impl ReadRepairOp {
             bodies,
         };
         if self.is_own_damaged {
-            let is_replaced = self.replace_damaged(step, &copy);
+            let is_replaced = self.replace_damaged(step, &copy) && self.is_mended_by(&merged);
             if is_replaced {
                 step.anti_entropy.damage.forget_key(&self.place);
             }
@@ -205,17 +210,28 @@ impl ReadRepairOp {
         step.buckets().known_n(self.place.bucket).is_none() && step.disk().trust().is_filling()
     }
 
+    /// Whether every other home has sent its copy, or has answered that it is damaged, too.
+    fn has_read_all_homes(&self, step: &AntiEntropyStep<'_>) -> bool {
+        // The bucket's N may have become known since the repair began.
+        let mut homes = [self.n, step.buckets().n_of(self.place.bucket)]
+            .into_iter()
+            .flat_map(|n| other_homes(step, &self.place, n));
+        !self.is_n_guessed(step) && homes.all(|home| self.answered.contains(&home) || self.damaged.contains(&home))
+    }
+
+    /// Whether the copies of the other homes leave nothing damaged here. They may lack the key, or be outdated.
+    fn is_mended_by(&self, merged: &Record) -> bool {
+        let mut repaired = self.own_remains.clone().unwrap_or_default();
+        repaired.record.merge(merged);
+        repaired.bodies.extend_from_slice(&self.bodies);
+        !merged.context().is_empty() && repaired.has_all_bodies()
+    }
+
     /// Replaces this node's damaged copy, and returns whether it did. All other homes must have been read before (rule
     /// D2), except those whose copies are damaged too, because no wait would help. An event reports the copies that
     /// were lost in that case.
     fn replace_damaged(&mut self, step: &mut AntiEntropyStep<'_>, copy: &RecordCopy) -> bool {
-        // The bucket's N may have become known since the repair began.
-        let bucket = self.place.bucket;
-        let mut homes = [self.n, step.buckets().n_of(bucket)]
-            .into_iter()
-            .flat_map(|n| other_homes(step, &self.place, n));
-        let is_read = |home: NodeId| self.answered.contains(&home) || self.damaged.contains(&home);
-        let is_known = !self.is_n_guessed(step) && !self.answered.is_empty() && homes.all(is_read);
+        let is_known = !self.answered.is_empty() && self.has_read_all_homes(step);
         if !is_known || step.replica_mut().write_over_damage(&self.place, copy).is_err() {
             return false;
         }
@@ -300,14 +316,12 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
             .collect();
         for home in homes {
             if home == me {
-                let own = step.rows().read_copy(&self.place).and_then(|copy| {
-                    let record = copy.map(|copy| copy.record).unwrap_or_default();
-                    let bodies = step.rows().read_bodies(&self.place, &record, WantedBodies::All)?;
-                    Ok((record, bodies))
-                });
-                match own {
-                    Ok((record, bodies)) => self.add(me, record, bodies),
-                    Err(ReadError::Corrupt) => self.is_own_damaged = true,
+                match step.rows().read_whole(&self.place).map(Option::unwrap_or_default) {
+                    Ok(RecordCopy { record, bodies }) => self.add(me, record, bodies),
+                    Err(ReadError::Corrupt) => {
+                        self.is_own_damaged = true;
+                        self.own_remains = step.rows().read_remains(&self.place).ok().flatten();
+                    }
                     Err(ReadError::Io | ReadError::Overloaded) => {
                         self.is_partial = true;
                         return self.finish(step);

@@ -11,6 +11,7 @@ use crate::layout::Layout;
 use crate::replica::chunks::keys::chunk_key;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
+use crate::types::erasure::PieceId;
 use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::random::SeededRandom;
 use crate::types::storage::StoredChunk;
@@ -32,8 +33,8 @@ pub(crate) struct HeldChunk<'a> {
 #[derive(Default)]
 pub(crate) struct ChunkPage<'a> {
     pub(crate) chunks: Vec<HeldChunk<'a>>,
-    /// The page's chunks that are erasure-coded, of which this disk still holds fragments, or whose only home is another
-    /// member.
+    /// The page's chunks that are erasure-coded, of which this disk still holds fragments, whose only home is another
+    /// member, or of which this former home has a damaged copy.
     pub(crate) coded: Vec<StoredChunk>,
     /// The number of partitions that may have more chunks to hand over than this page contains.
     pub(crate) incomplete_partitions: u64,
@@ -129,9 +130,12 @@ impl<'a> ChunkPage<'a> {
         let verifies = |home: NodeId| {
             home != step.me() && !step.layout().is_joint() && step.membership().is_known_to_have(home, LEVEL_OF_0_5)
         };
-        if placement
-            .is_none_or(|placement| is_plain_copy(placement, &chunk) && !placement.only_home().is_some_and(verifies))
-        {
+        // A former home cannot send a damaged copy. `PieceHandover` has the homes search for another one (rule U2).
+        let is_damaged = (step.chunks().pieces()).is_damaged(PieceId::of_copy(chunk.header.partition, chunk.header.id));
+        let needs_homes = |placement: Placement<'_>| {
+            placement.only_home().is_some_and(verifies) || is_damaged && placement.homes().all(verifies)
+        };
+        if placement.is_none_or(|placement| is_plain_copy(placement, &chunk) && !needs_homes(placement)) {
             self.chunks.push(HeldChunk {
                 key: chunk_key(chunk.header.partition, chunk.header.id),
                 bytes: chunk.header.length.into(),

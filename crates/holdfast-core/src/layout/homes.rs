@@ -226,6 +226,14 @@ impl Layout {
         new.contains(&node) && (!old.contains(&node) || new.len() < old.len())
     }
 
+    /// Whether this change leaves a node that has a copy of a partition as its only home, while another old home gives up
+    /// its copy (rule U2). A removed member drops nothing, and could mend nothing. Every member has a copy of the registry.
+    pub(crate) fn leaves_only_copy_on(&self, node: NodeId, partition: Partition, n: Copies) -> bool {
+        let old = self.old_list(partition, n);
+        let drops_copy = |home: &NodeId| *home != node && self.role(*home) != Some(MemberRole::Gone);
+        self.new_homes(partition, n) == [node] && (n.n == N_ALL || old.contains(&node)) && old.iter().any(drops_copy)
+    }
+
     /// How many old homes a new home must copy from, so that they intersect every majority.
     pub(crate) fn sources_needed(&self, n: impl Into<Copies>) -> usize {
         let count = self.old_list(Partition(0), n).len();

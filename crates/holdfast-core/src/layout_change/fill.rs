@@ -8,11 +8,14 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use crate::layout_change::own_copies::ReadOwnCopiesOp;
 use crate::layout_change::{LayoutLayer, LayoutStep};
 use crate::replica::fingerprints::COMPARED_SPACES;
 use crate::replica::parts::Parts;
+use crate::replica::rows::copies::MissingBody;
 use crate::replica::rows::moved::PAGE_ROWS_MAX;
 use crate::replica::serve::layout::{ask_about_layout, is_filled_by};
+use crate::replica::serve::moved::take_moved;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
@@ -63,6 +66,9 @@ impl FillOp {
             if !step.work.is_handing_over {
                 step.work.stats.waits_for = sources.first().copied();
             }
+            if sources.is_empty() {
+                ReadOwnCopiesOp::spawn_if_needed(step);
+            }
             return step.disk_mut().end_filling_if_full();
         };
         let stage = if step.disk().trust().is_filling() {
@@ -108,14 +114,14 @@ impl FillOp {
                 Some((stage_for(step, *at, page), 0))
             }
             (FillStage::Rows(at, page), LayoutReply::Rows(moved)) => {
-                step.rows_mut().merge_moved(&moved).ok()?;
+                take_moved(step.replica_mut(), &moved, MissingBody::Accepted).ok()?;
                 step.work.stats.rows_moved += moved.key_count;
                 let rows = page.rows.get(moved.key_count as usize..)?.to_vec();
                 let to = page.to.clone();
                 Some((stage_for(step, *at, RangeRows { rows, to }), moved.bytes()))
             }
             (FillStage::Commits(page, versions), LayoutReply::Rows(moved)) if !versions.is_empty() => {
-                step.rows_mut().merge_moved(&moved).ok()?;
+                take_moved(step.replica_mut(), &moved, MissingBody::Accepted).ok()?;
                 let left = versions.get(moved.key_count as usize..).unwrap_or_default();
                 Some((
                     stage_for_commits(step, AcceptorPage::clone(page), left.to_vec()),
@@ -124,7 +130,7 @@ impl FillOp {
             }
             (FillStage::Commits(page, _), LayoutReply::Rows(moved)) => {
                 let missed = missed_commits(step, page).rows.len();
-                step.rows_mut().merge_moved(&moved).ok()?;
+                take_moved(step.replica_mut(), &moved, MissingBody::Accepted).ok()?;
                 let stage = match missed_commits(step, page).rows.len() {
                     left if left > 0 && left < missed => FillStage::Commits(page.clone(), Vec::new()),
                     left if left > 0 && !step.layout().gives_up() => return None,

@@ -2,6 +2,7 @@
 //!
 //! 1. `plan.rs` checks the change, and `choose.rs` has the members choose a joint layout.
 //! 2. `fill.rs` copies rows and acceptor states to the new homes. Requests need both sets of homes meanwhile.
+//!    A member that will be the only home of some keys then reads its copies (`own_copies.rs`).
 //! 3. `survey.rs` finds the new homes filled, and proposes the settled layout.
 //! 4. `handover/` moves the chunks. Former homes drop what all present homes have confirmed.
 //! 5. `survey.rs` finds the chunks moved, and proposes a layout that says so, without drained members.
@@ -17,6 +18,7 @@ mod duties;
 mod fill;
 mod half_survey;
 mod handover;
+mod own_copies;
 mod plan;
 mod survey;
 mod take_over;
@@ -64,7 +66,8 @@ pub struct MoveStats {
     pub bytes_left: u64,
     /// The number of old homes that this node, as a new home, may still have to copy rows from.
     pub sources_left: usize,
-    /// The member from which this node is copying rows, and the partition that the copy has reached.
+    /// The member from which this node is copying rows, and the partition that the copy has reached. While the node reads
+    /// its own copies (rule U2), it is that member itself.
     pub filling_from: Option<(NodeId, u16)>,
     /// A member that is down or refuses requests, and so holds up this node's part of the layout change.
     pub waits_for: Option<NodeId>,

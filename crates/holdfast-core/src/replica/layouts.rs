@@ -14,6 +14,7 @@ use crate::types::content::CHUNK_BYTES;
 use crate::types::invariant::invariant;
 use crate::types::paxos::Ballot;
 use crate::types::place::Place;
+use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Storage, WriteSeq};
 use crate::wire::format::field::Field;
 use crate::wire::format::rows::{decode, encode};
@@ -50,6 +51,8 @@ pub(crate) struct LayoutState {
     restarts: u64,
     /// Set when the handover skips a damaged copy of a chunk, and cleared when a repair restarts the handover.
     has_skipped: bool,
+    /// Whether this node has read all that the present layout leaves only on its disk (rule U2).
+    has_read_own_copies: bool,
     /// When the throttle for moves admits the next incoming chunk, in monotonic microseconds.
     next_turn_us: u64,
 }
@@ -85,6 +88,7 @@ impl LayoutState {
             have_homes_changed: !is_done,
             restarts: 0,
             has_skipped: false,
+            has_read_own_copies: false,
             next_turn_us: 0,
         })
     }
@@ -205,6 +209,7 @@ impl Layouts<'_> {
         }
         self.state.vote = LayoutVote::default();
         self.state.has_vote_back = false;
+        self.state.has_read_own_copies = false;
         // Reset the throttle's queue, because its turns may have been booked at a far lower rate.
         self.state.next_turn_us = 0;
 
@@ -238,6 +243,24 @@ impl Layouts<'_> {
             self.restart_handover(HandoverStage::Rows);
             batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
         }
+    }
+
+    /// Whether this node is to become the only home of some keys, and has not read its copies of them yet (rule U2).
+    pub(crate) fn must_read_own_copies(&self) -> bool {
+        let layout = self.layout();
+        if !layout.is_joint() || self.state.has_read_own_copies || self.is_planted(Planted::ConfirmedUnread) {
+            return false;
+        }
+        let mut single = (self.buckets().copies_to_fill()).filter(|n| layout.homes_count(*n) == 1);
+        single.any(|n| {
+            layout
+                .partitions()
+                .any(|at| layout.leaves_only_copy_on(self.me(), at, n))
+        })
+    }
+
+    pub(crate) const fn note_own_copies_read(&mut self) {
+        self.state.has_read_own_copies = true;
     }
 
     pub(crate) const fn note_skipped_copy(&mut self) {

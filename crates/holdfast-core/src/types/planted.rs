@@ -139,6 +139,8 @@ pub enum Planted {
     CoordinatorKeepsOldHomes,
     /// Bug against L5: A former home drops data that the present homes have not confirmed.
     DroppedUnconfirmed,
+    /// Bug against U2: A key's only home confirms a handover without reading its small bodies and acceptor states.
+    ConfirmedUnread,
     /// Bug against H2: After a layout change, hints stay addressed to the old homes.
     HintsNotRedirected,
     /// Bug against K2: A node whose disk has failed announces an orderly shutdown.

@@ -11,7 +11,7 @@ use crate::layout::{Layout, LayoutRefusal, LayoutStamp};
 use crate::registry::Registry;
 use crate::types::coding::CodingJob;
 use crate::types::event::ClusterEvent;
-use crate::types::ids::NodeId;
+use crate::types::ids::{NodeId, ObjectKey};
 use crate::types::invariant::DeletionCheck;
 use crate::types::old_copy::OldRecordsCursor;
 use crate::wire::load::{Load, LoadToken};
@@ -88,6 +88,10 @@ pub enum Notice {
     /// A rolled-back disk has been refilled from members that gave up. The runtime must mark its old rows as unsalvaged,
     /// as it does when the core reads them (rule U3).
     OldRowsNeedSalvage,
+    /// No home has an intact copy of a key's record or small body, and a layout change goes on without it (rule U2).
+    BeyondRepair(ObjectKey),
+    /// No home could repair a damaged record, so this node took the copy of a member that hands over (rule U2).
+    RecordTakenFromFormerHome(ObjectKey),
     /// A deletion failed its last safety check, so the data stay. `key` is that of the row or chunk on disk.
     DeletionRefused {
         check: DeletionCheck,

@@ -23,6 +23,23 @@ impl Inner {
                     );
                 }
             }
+            Notice::BeyondRepair(of) => {
+                if let Some(left_out) = self.log_limiter.allow("beyond repair") {
+                    error!(
+                        key = of.key,
+                        bucket = %of.bucket,
+                        left_out,
+                        "no member has an intact copy of an object, so the layout change goes on without it. `holdfast \
+                         repair` lists all such objects; restore them from a backup, or delete them"
+                    );
+                }
+            }
+            Notice::RecordTakenFromFormerHome(of) => error!(
+                key = of.key,
+                bucket = %of.bucket,
+                "the record of an object was damaged here, and was replaced by that of a member which hands its data \
+                 over. A write that only this node had is lost. Check the disk"
+            ),
             Notice::OldRecordsDelayed(cause) => error!(
                 ?cause,
                 "the old records cannot be stored, so this disk keeps trying. Free space on it, or check it"

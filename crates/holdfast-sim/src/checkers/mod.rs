@@ -135,7 +135,8 @@ pub enum Promise {
     ZonesKept,
     /// A layout is settled only when its read quorums find every acknowledged write (rule L3).
     FilledFirst,
-    /// A former home drops a row only when all homes have it, and keeps nothing in the end (rule L5).
+    /// A former home drops a row only when all homes have it and an only home has read it, and keeps nothing in the end
+    /// (rules L5, U2).
     HandedOver,
     /// No request fails if changes of the members are the only disturbance.
     ChangesUnnoticed,

@@ -1,6 +1,6 @@
 //! A node's disk: the in-memory store, and a log of what each step wrote, for the checkers.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -38,6 +38,12 @@ pub struct RecordingDisk {
     pub(super) replaced_rows: Vec<Vec<u8>>,
     /// The parts of the siblings that its node has replaced as a home. It owes a note of garbage for each (rule D10).
     pub(super) replaced_parts: BTreeSet<PartId>,
+    /// The keys of the body rows that the present step has read or written.
+    pub(super) touched_bodies: RefCell<Vec<Vec<u8>>>,
+    /// The layout in which each body row was last read or written, unless that was the founding one.
+    pub(super) bodies_touched_in: BTreeMap<Vec<u8>, LayoutStamp>,
+    /// The keys of the body rows that the present step has removed together with their record.
+    pub(super) dropped_bodies: Vec<Vec<u8>>,
     changes: Vec<RowChange>,
     /// The acceptor states that the present step has written.
     pub(super) new_votes: Vec<VoteChange>,
@@ -208,6 +214,9 @@ impl Storage for RecordingDisk {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
         let row = self.store.get(space, key);
         self.reads.row(space, key, row.is_err());
+        if space == Space::Bodies {
+            self.touched_bodies.borrow_mut().push(key.to_vec());
+        }
         row
     }
 
@@ -234,6 +243,12 @@ impl Storage for RecordingDisk {
             }
             if *space == Space::Bodies && value.is_none() {
                 self.note_replaced_body(key, &batch);
+                let mut removed = batch.changes.iter().filter(|(_, _, value)| value.is_none());
+                if removed.any(|(space, row, _)| *space == Space::Rows && key.starts_with(row)) {
+                    self.dropped_bodies.push(key.clone());
+                }
+            } else if *space == Space::Bodies {
+                self.touched_bodies.get_mut().push(key.clone());
             }
             if let (Space::Registers, Some(after)) = (space, value) {
                 let vote = VoteChange::new(seq, key, self.store.get(*space, key), after);

@@ -167,7 +167,9 @@ impl World {
             | Notice::TakeOverRefused(_)
             | Notice::OldRecordsDelayed(_)
             | Notice::GivingUpRefused
-            | Notice::OldRowsNeedSalvage => {}
+            | Notice::OldRowsNeedSalvage
+            | Notice::BeyondRepair(_)
+            | Notice::RecordTakenFromFormerHome(_) => {}
             Notice::DeletionRefused { check, key } => {
                 let what = format!("n{member} keeps {} by {}", key.escape_ascii(), check.rule());
                 monitor.violated(self.now_us, Promise::NoDeletionRefused, what);

@@ -3,6 +3,9 @@
 //! A chunk that was left out is lost only if the other members have left it out, too. So the world judges each handover
 //! by its own offers. It judges the copies that the disk held when the handover began, in layouts without codes.
 //!
+//! *A former home drops a small body only after the key's only home has read its own* (rule U2). Rot spares clusters that
+//! shrink so far, because their reads would fail. So the world judges the reads instead of their outcome.
+//!
 //! A simulated handover of chunks takes milliseconds, so faults would seldom meet it. The world therefore aims at
 //! its start: the member loses its connections for a moment, or cannot read a part of its index of chunks.
 
@@ -10,7 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::node::{HandoverStage, Input};
+use holdfast_core::types::bucket::BucketState;
 use holdfast_core::types::ids::{ChunkId, NodeId, Partition};
+use holdfast_core::types::place::Place;
+use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::message::{ComparisonSubject, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
@@ -115,6 +121,37 @@ impl World {
             (served < needed).then(|| {
                 format!("n{member} ends its handover, but has brought {chunk:?} to only {served} of {homes:?}")
             })
+        })
+    }
+
+    /// Notes the small bodies that a member has read or written in a step, and checks those that it has handed over.
+    pub(super) fn check_dropped_bodies(&mut self, monitor: &mut Monitor, member: usize) {
+        let stamp = self.node_of(member).map(|node| node.layout().stamp());
+        let disk = &mut self.members[member].disk;
+        let (touched, dropped) = (disk.touched_bodies.take(), std::mem::take(&mut disk.dropped_bodies));
+        if let Some(stamp) = stamp.filter(|stamp| *stamp != LayoutStamp::FOUNDING) {
+            (disk.bodies_touched_in).extend(touched.into_iter().map(|key| (key, stamp)));
+            let found = dropped.iter().find_map(|key| self.find_unread(member, key));
+            monitor.report(self.now_us, Promise::HandedOver, found);
+        }
+    }
+
+    fn find_unread(&self, member: usize, body_key: &[u8]) -> Option<String> {
+        let (node, (place, _)) = (self.node_of(member)?, Place::parse(body_key)?);
+        let (layout, registry) = (node.layout(), node.registry());
+        // The rows of a deleted bucket go without a handover.
+        let bucket = (registry.bucket_by_id(place.bucket)).filter(|bucket| bucket.state != BucketState::Deleted)?;
+        let [home] = layout.new_homes(place.partition, bucket.settings.copies()) else {
+            return None;
+        };
+        let home = self.number_of(*home).filter(|home| *home != member)?;
+        let disk = &self.members[home].disk;
+        let is_unread = (disk.bodies_touched_in.get(body_key)).is_none_or(|stamp| *stamp < layout.stamp());
+        (is_unread && disk.store.get(Space::Bodies, body_key) != Ok(None)).then(|| {
+            format!(
+                "n{member} drops a body of {:?} that its only home n{home} has not read",
+                place.key
+            )
         })
     }
 

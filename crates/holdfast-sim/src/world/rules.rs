@@ -109,6 +109,7 @@ impl World {
     /// Checks the votes that a member has written in a step, and notes which peers it now takes for up.
     pub(super) fn check_rules_after_step(&mut self, monitor: &mut Monitor, member: usize) {
         self.check_replaced_rows(monitor, member);
+        self.check_dropped_bodies(monitor, member);
         let of = &mut self.members[member];
         for vote in std::mem::take(&mut of.disk.new_votes) {
             monitor.report(self.now_us, Promise::VotesKept, vote.check(member));

@@ -25,6 +25,7 @@ mod member_races;
 mod members;
 mod old_disks;
 mod one_key;
+mod only_copy;
 mod outdated_homes;
 mod planted;
 mod replication;

@@ -76,7 +76,8 @@ impl ClusterHealth<'_> {
     fn lasting_damage(&self, member: &MemberStatus) -> HealthFinding {
         let (name, noun) = (&member.name, self.members_noun());
         let text = format!("A table of {name} has a damaged block, so some of its records cannot be read.");
-        if self.view.members.len() == 1 {
+        // Spares and joining members hold nothing that could refill the only old home, whose damage may hold up their join.
+        if self.view.members.len() == 1 || self.layout.old_members().eq([member.id]) {
             let path = self.path(member.id).unwrap_or("DIR").to_owned();
             return HealthFinding {
                 kind: FindingKind::DataLoss,

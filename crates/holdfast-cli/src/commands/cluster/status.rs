@@ -83,7 +83,7 @@ pub(super) fn with_advice_of(diagnosis: Option<&Diagnosis>, failure: Failure) ->
 }
 
 /// The diagnosis and tips in a cluster's status, or `None` from a node of a release before 0.4.0.
-fn guidance_of(cluster: &RestAnswer<ClusterJson>) -> Option<ClusterGuidance> {
+pub(super) fn guidance_of(cluster: &RestAnswer<ClusterJson>) -> Option<ClusterGuidance> {
     cluster.json().get("diagnosis")?;
     Some(
         RestAnswer::<ClusterGuidance>::from_json(cluster.json().clone())

@@ -280,8 +280,8 @@ impl PieceHandover {
     /// Asks each home to make its next missing pieces. Returns whether no home has anything left to make.
     fn has_made_all(&mut self, step: &mut ReplicaStep<'_>) -> bool {
         let is_open = |state| matches!(state, HomeState::Lacks | HomeState::Making(_));
-        let open = self.offers.iter().filter(|offer| offer.shortage.is_none());
-        let open = open.flat_map(|offer| &offer.homes).filter(|home| is_open(home.state));
+        let open = (self.offers.iter()).flat_map(|offer| offer.homes.iter().filter(|home| offer.may_be_made_by(home)));
+        let open = open.filter(|home| is_open(home.state));
         let homes: BTreeSet<NodeId> = open.map(|home| home.node).collect();
         let due = homes.into_iter().filter_map(|node| self.ask_to_make(step, node)).min();
         self.wake_us = due.unwrap_or(0);
@@ -300,7 +300,8 @@ impl PieceHandover {
         } else {
             u64::MAX
         };
-        let mut open = self.offers.iter_mut().filter(|offer| offer.shortage.is_none());
+        let is_wanted = |offer: &&mut Offer| offer.home(node).is_some_and(|home| offer.may_be_made_by(home));
+        let mut open = self.offers.iter_mut().filter(is_wanted);
         let mut making = 0;
         while making < pace.window
             && let Some(offer) = open.next()

@@ -79,6 +79,11 @@ impl Offer {
         self.homes.iter_mut().find(|home| home.node == node)
     }
 
+    /// Whether a home is asked to make its piece. Of a short chunk it can still fetch the very piece that this disk has.
+    pub(super) fn may_be_made_by(&self, home: &Home) -> bool {
+        self.shortage.is_none() || self.strays().any(|stray| stray.piece == home.piece)
+    }
+
     fn strays(&self) -> impl Iterator<Item = &StoredPiece> {
         let pieces = self.chunk.pieces.iter();
         pieces.filter(|stored| Some(stored.piece) != self.own_piece)
@@ -132,6 +137,20 @@ impl Offer {
         self.homes.iter().find(is_awaited).map(|home| home.node)
     }
 
+    /// Whether the homes have all that is intact of a short chunk on this disk (rule U2). A damaged piece cannot move. It
+    /// is left behind only if a home has a piece or knows of damage, so that the cluster still reports the loss.
+    fn do_remains_stay(&self, step: &ReplicaStep<'_>) -> bool {
+        let knows_of_loss = |home: &Home| {
+            let facts = step.membership().gossip.facts_of(home.node);
+            matches!(home.state, HomeState::Confirmed(_)) || facts.is_some_and(|facts| facts.pieces.is_damaged)
+        };
+        self.strays().all(|stray| {
+            let (id, pieces) = (self.chunk.header.piece_id(stray.piece), step.chunks().pieces());
+            (self.homes.iter()).any(|home| home.piece == stray.piece && Self::confirms(step, home, stray))
+                || pieces.is_damaged(id) && !pieces.is_doubted(id) && self.homes.iter().any(knows_of_loss)
+        })
+    }
+
     /// Whether this chunk keeps this member from reporting its handover as done (rule E8).
     ///
     /// Waiting cannot mend missing pieces, conflicting checksums or an empty slot. A serving member keeps its pieces,
@@ -140,7 +159,8 @@ impl Offer {
         let is_leaving = !step.layout().is_serving(step.me());
         match self.shortage {
             Some(Shortage::Unnamed) => false,
-            Some(Shortage::Named | Shortage::Unexplained) => is_leaving,
+            Some(Shortage::Named) => is_leaving && !self.do_remains_stay(step),
+            Some(Shortage::Unexplained) => is_leaving,
             None => {
                 self.awaited_home(true).is_some()
                     || is_leaving && (self.has_conflict(step) || self.homes.len() < self.k)

@@ -7,7 +7,8 @@
 //!
 //! `page.rs` reads the pages. Their coded chunks go to `bodies/piece_handover` first (rule E8).
 //!
-//! **Invariant**: a former home drops a row or chunk only when every present home has synced it.
+//! **Invariant**: a former home drops a row or chunk only when every present home has synced it. An only home has also
+//! read it (rule U2).
 
 mod page;
 
@@ -36,7 +37,7 @@ use crate::types::invariant::DeletionCheck;
 use crate::types::place::bucket_of_row;
 use crate::types::planted::Planted;
 use crate::types::storage::{ChunkWriteError, ReadError, Space};
-use crate::wire::layout_message::{LayoutReply, LayoutRequest};
+use crate::wire::layout_message::{LayoutReply, LayoutRequest, MovedRows};
 use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::{ComparisonSubject, Message, OpId, RangeRows, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
@@ -107,6 +108,17 @@ fn drop_row(step: &mut LayoutStep<'_>, space: Space, key: &[u8]) -> bool {
         && step.replica_mut().drop_moved(space, key).is_ok()
 }
 
+/// What is intact of a damaged record and its bodies. It may be just what a home's own damaged copy lacks (rule U2).
+fn remains_of(step: &LayoutStep<'_>, key: &[u8]) -> Result<MovedRows, Refusal> {
+    let place = place_of(key).ok_or(Refusal::Malformed)?;
+    let copy = step.rows().read_remains(&place)?.ok_or(Refusal::Damaged)?;
+    Ok(MovedRows {
+        key_count: 1,
+        records: alloc::vec![(place, copy)],
+        multipart: Vec::new(),
+    })
+}
+
 #[derive(Clone, Copy)]
 enum PageTask {
     Offer(NodeId),
@@ -151,6 +163,8 @@ pub(super) struct HandoverOp {
     chunk: Option<PushChunk>,
     /// The handover of the present page's erasure-coded chunks, while it runs.
     coded: Option<PieceHandover>,
+    /// Whether the row that is being sent lacks a body, which is damaged on this disk.
+    sends_remains: bool,
     attempts: u32,
     wake_us: u64,
 }
@@ -263,7 +277,13 @@ impl HandoverOp {
     fn send(&mut self, step: &mut LayoutStep<'_>, home: NodeId, at: usize) -> Progress {
         let (what, offer) = (self.what(), &mut self.offers[at]);
         if let ComparisonSubject::Rows(space) = what {
-            match step.rows_mut().read_moved(space, &[(offer.key.clone(), offer.digest)]) {
+            let read = step.rows_mut().read_moved(space, &[(offer.key.clone(), offer.digest)]);
+            self.sends_remains = space == Space::Rows && read == Err(Refusal::Damaged);
+            match if self.sends_remains {
+                remains_of(step, &offer.key)
+            } else {
+                read
+            } {
                 Ok(rows) => ask_about_layout(step.replica_mut(), home, self.id, LayoutRequest::Merge(rows)),
                 Err(refusal) => {
                     offer.note(home, refusal == Refusal::Damaged);
@@ -460,6 +480,14 @@ impl Operation<LayoutLayer> for HandoverOp {
                 Some(PageTask::Send(_, at)),
                 Message::LayoutReply { result: Ok(_), .. } | Message::WriteChunkReply { result: Ok(()), .. },
             ) => self.sent(step, from, at),
+            // Release 0.5.0 refuses a new sibling without its body, which later releases skip.
+            (
+                Some(PageTask::Send(_, at)),
+                Message::LayoutReply {
+                    result: Err(Refusal::Malformed),
+                    ..
+                },
+            ) if self.sends_remains => self.sent(step, from, at),
             (
                 _,
                 Message::LayoutReply {

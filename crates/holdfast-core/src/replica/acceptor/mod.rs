@@ -19,7 +19,6 @@ use bytes::Bytes;
 use crate::layout::LayoutStamp;
 use crate::replica::acceptor::promises::OpenPromises;
 use crate::replica::acceptor::receipts::ReceiptExpiry;
-use crate::replica::acceptor::rejoin::RejoinOp;
 use crate::replica::buckets::Buckets;
 use crate::replica::disk::Disk;
 use crate::replica::rows::Rows;
@@ -368,9 +367,7 @@ impl Acceptor<'_> {
             0
         };
         for place in damaged {
-            if let Some(n) = self.n_of_key(&place) {
-                RejoinOp::spawn_if_needed(self, &place, n);
-            }
+            self.repair_if_damaged(&place);
         }
     }
 

@@ -345,6 +345,19 @@ impl Acceptor<'_> {
         }
     }
 
+    pub(crate) fn repair_if_damaged(&mut self, place: &Place) {
+        if let Some(n) = self.n_of_key(place) {
+            RejoinOp::spawn_if_needed(self, place, n);
+        }
+    }
+
+    /// The keys whose damaged acceptor state the other homes of the present layout may still repair.
+    pub(crate) fn states_under_repair(&self) -> impl Iterator<Item = &Place> {
+        let has_failed = |place: &Place| matches!(self.state.damaged.get(place), Some(Some((stamp, _))) if *stamp == self.layout().stamp());
+        let damaged = self.state.damaged.keys().chain(self.state.rejoining.keys());
+        damaged.filter(move |place| !has_failed(place))
+    }
+
     pub(crate) fn merge_page(&mut self, page: AcceptorPage) {
         let mut batch = Batch::default();
         for (place, theirs) in page.states {
@@ -454,7 +467,14 @@ impl Acceptor<'_> {
                     .extend(decode_scanned(&row).map(|row| (place, row.receipt)));
                 return true;
             }
-            let copy = self.read_state_copy(&place).ok();
+            let mut copy = self.read_state_copy(&place).ok();
+            // A new home would wait for ever for the record of this commit, which nobody can read (rule U2).
+            if let Some(copy) = &mut copy
+                && self.rows.is_beyond_repair(&place)
+                && self.own_round_tick(&place) == Err(ReadError::Corrupt)
+            {
+                copy.state.committed_tick = Tick(0);
+            }
             if copy.as_ref().is_some_and(|copy| copy.unfinished.is_some()) {
                 // End the page after an unfinished proposal, which can be as large as all its other rows.
                 rows = PAGE_ROWS_MAX;

@@ -146,6 +146,13 @@ impl Buckets<'_> {
             .collect()
     }
 
+    /// Each N for which the new homes of a joint layout must be filled: those in use, and those that are changing.
+    pub(super) fn copies_to_fill(&self) -> impl Iterator<Item = Copies> {
+        let changing = self.layout().changing_copies();
+        let in_use = self.copies_in_use().into_iter().map(Copies::from);
+        in_use.chain(changing.map(|(bucket, [old, _])| Copies::of(bucket, old)))
+    }
+
     /// The highest N of any bucket; in a joint layout, the highest old one. Two members that are not both among that
     /// many homes of a partition have nothing in common there but the registry.
     pub(crate) fn n_max(&self) -> u8 {

@@ -453,16 +453,7 @@ impl Disk<'_> {
         let mut wanted: Vec<(Partition, Copies)> =
             is_lost.then_some((Partition(0), N_ALL.into())).into_iter().collect();
         if layout.is_joint() {
-            let changing = layout
-                .changing_copies()
-                .map(|(bucket, [old, _])| Copies::of(bucket, old));
-            for n in self
-                .buckets()
-                .copies_in_use()
-                .into_iter()
-                .map(Copies::from)
-                .chain(changing)
-            {
+            for n in self.buckets().copies_to_fill() {
                 wanted.extend(
                     layout
                         .partitions()

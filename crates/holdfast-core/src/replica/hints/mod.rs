@@ -19,7 +19,7 @@ use crate::replica::disk::Disk;
 use crate::replica::hints::index::HintIndex;
 use crate::replica::layouts::{HandoverStage, Layouts};
 use crate::replica::rows::Rows;
-use crate::replica::rows::copies::{LocalCopy, Merged, change_bodies, wanted_siblings};
+use crate::replica::rows::copies::{LocalCopy, Merged, MissingBody, change_bodies, wanted_siblings};
 use crate::replica::rows::held::Held;
 use crate::replica::rows::versions::IndexChange;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
@@ -248,7 +248,7 @@ impl Hints<'_> {
             place,
             record_before,
             &after.record,
-            bodies,
+            (bodies, MissingBody::Refused),
             &mut batch,
         )?;
         let change = IndexChange {

@@ -32,6 +32,29 @@ pub(crate) struct LocalCopy {
     pub(crate) record: Record,
 }
 
+/// What a write does with a new sibling that comes without its body row.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum MissingBody {
+    Refused,
+    /// The record is stored, and the body counts as damaged. The key then fails to read instead of seeming absent or
+    /// outdated, and a salvage can still mend it (rule U2).
+    Accepted,
+}
+
+impl RecordCopy {
+    pub(crate) fn has_all_bodies(&self) -> bool {
+        self.record.has_bodies_in(&self.bodies)
+    }
+}
+
+impl Record {
+    /// Whether `bodies` has the body row of each sibling that needs one.
+    pub(crate) fn has_bodies_in(&self, bodies: &[(Dot, Bytes)]) -> bool {
+        let has_body = |sibling: &Sibling| bodies.iter().any(|(dot, _)| *dot == sibling.dot);
+        (self.siblings().iter()).all(|sibling| sibling.content.body_length().is_none() || has_body(sibling))
+    }
+}
+
 impl Rows<'_> {
     /// This node's copy of a key, if it has one.
     pub(crate) fn read_copy(&self, place: &Place) -> Result<Option<LocalCopy>, ReadError> {
@@ -58,6 +81,15 @@ impl Rows<'_> {
                 Ok(Some((LocalCopy { local, record }, digest)))
             }
         }
+    }
+
+    /// This node's record of a key with all its body rows, if it has one.
+    pub(crate) fn read_whole(&self, place: &Place) -> Result<Option<RecordCopy>, ReadError> {
+        let Some(LocalCopy { record, .. }) = self.read_copy(place)? else {
+            return Ok(None);
+        };
+        let bodies = self.read_bodies(place, &record, WantedBodies::All)?;
+        Ok(Some(RecordCopy { record, bodies }))
     }
 
     /// Reads the body rows of a record's wanted siblings. A missing body row counts as damage.
@@ -95,6 +127,16 @@ impl Rows<'_> {
     /// A copy that was made by a merge has no life yet. Its life begins with this node's first own
     /// write of the key (rule D2).
     pub(crate) fn merge_copy(&mut self, place: &Place, theirs: &RecordCopy, extra: Batch) -> Result<Merged, Refusal> {
+        self.merge_copy_with(place, theirs, extra, MissingBody::Refused)
+    }
+
+    pub(in crate::replica) fn merge_copy_with(
+        &mut self,
+        place: &Place,
+        theirs: &RecordCopy,
+        extra: Batch,
+        missing: MissingBody,
+    ) -> Result<Merged, Refusal> {
         if theirs.record.version() != place.version {
             return Err(Refusal::Malformed);
         }
@@ -123,7 +165,7 @@ impl Rows<'_> {
             if !self.permits_deletion(DeletionCheck::Sibling, is_safe, || place.row_key()) {
                 return Err(Refusal::Malformed);
             }
-            self.write_copy(place, before.as_ref(), &after, &theirs.bodies, extra)?
+            self.write_over(place, Ok(before.as_ref()), &after, (&theirs.bodies, missing), extra)?
         } else {
             self.disk_mut().write_changes(extra)
         };
@@ -155,7 +197,7 @@ impl Rows<'_> {
         bodies: &[(Dot, Bytes)],
         batch: Batch,
     ) -> Result<WriteSeq, Refusal> {
-        self.write_over(place, Ok(before), after, bodies, batch)
+        self.write_over(place, Ok(before), after, (bodies, MissingBody::Refused), batch)
     }
 
     /// Like [`Self::write_copy`], but the record that it replaces may be unreadable.
@@ -164,7 +206,7 @@ impl Rows<'_> {
         place: &Place,
         replaced: Result<Option<&Record>, ReadError>,
         after: &LocalCopy,
-        bodies: &[(Dot, Bytes)],
+        (bodies, missing): (&[(Dot, Bytes)], MissingBody),
         mut batch: Batch,
     ) -> Result<WriteSeq, Refusal> {
         let empty = Record::new();
@@ -179,7 +221,14 @@ impl Rows<'_> {
             decode_row(encode_row(after.local, &after.record)).is_ok_and(|(_, read)| read == after.record),
             "rule D3: a stored record is canonical, and reads back as it was"
         );
-        change_bodies(Space::Bodies, place, before, &after.record, bodies, &mut batch)?;
+        change_bodies(
+            Space::Bodies,
+            place,
+            before,
+            &after.record,
+            (bodies, missing),
+            &mut batch,
+        )?;
         let change = IndexChange {
             held: Held::AsHome,
             place,
@@ -316,6 +365,10 @@ impl Rows<'_> {
             }
         }
         self.merge_copy(place, copy, batch)?;
+        // A version that was stored without its manifest has no references to its parts in the index.
+        if !place.version.is_null() {
+            self.rebuild_index(Held::AsHome, place);
+        }
         if place.bucket == SYSTEM_BUCKET
             && let Ok(Some(healed)) = self.read_copy(place)
         {
@@ -350,7 +403,8 @@ impl Rows<'_> {
         if after.record.siblings().len() <= 1 {
             self.count_siblings(place, &after.record, &mut batch);
         }
-        let written = self.write_over(place, Err(ReadError::Corrupt), &after, &copy.bodies, batch);
+        let bodies = (&copy.bodies[..], MissingBody::Accepted);
+        let written = self.write_over(place, Err(ReadError::Corrupt), &after, bodies, batch);
         if written.is_err() {
             let counted = (place.partition, place.bucket);
             self.state.counts.remove(&counted);
@@ -388,13 +442,13 @@ pub(crate) fn wanted_siblings(record: &Record, wanted: WantedBodies) -> &[Siblin
     }
 }
 
-/// Adds and removes body rows as a record changes. `bodies` must hold those of new siblings.
+/// Adds and removes body rows as a record changes. `bodies` holds those of new siblings.
 pub(crate) fn change_bodies(
     space: Space,
     place: &Place,
     before: &Record,
     after: &Record,
-    bodies: &[(Dot, Bytes)],
+    (bodies, missing): (&[(Dot, Bytes)], MissingBody),
     batch: &mut Batch,
 ) -> Result<(), Refusal> {
     let has_body = |sibling: &&Sibling| sibling.content.body_length().is_some();
@@ -404,6 +458,9 @@ pub(crate) fn change_bodies(
         .filter(|sibling| before.find(sibling.dot).is_none());
     for sibling in come.filter(has_body) {
         let body = bodies.iter().find(|(dot, _)| *dot == sibling.dot).map(|(_, body)| body);
+        if body.is_none() && missing == MissingBody::Accepted {
+            continue;
+        }
         let body = body
             .filter(|body| sibling.content.is_body(body))
             .ok_or(Refusal::Malformed)?;

@@ -20,6 +20,7 @@ pub(crate) mod versions;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
+use crate::layout::LayoutStamp;
 use crate::replica::buckets::Buckets;
 use crate::replica::disk::Disk;
 use crate::replica::fingerprints::Fingerprints;
@@ -27,6 +28,7 @@ use crate::replica::garbage::Garbage;
 use crate::replica::layouts::Layouts;
 use crate::replica::rows::replaced_writes::ReplacedWrites;
 use crate::types::ids::{BucketId, Partition};
+use crate::types::place::Place;
 use crate::wire::request::ObjectCount;
 
 /// What a node keeps in memory of its rows.
@@ -40,6 +42,8 @@ pub(super) struct RowCache {
     guessed_counts: BTreeSet<(Partition, BucketId)>,
     /// Recent client writes that this node stored and that were overwritten since, to recognise retries (rule D7).
     replaced_writes: ReplacedWrites,
+    /// The damaged keys whose last repair has read all other homes in vain, with the layout of that repair (rule U2).
+    beyond_repair: BTreeMap<Place, LayoutStamp>,
 }
 
 /// Reads, merges, lists and counts the rows that this node holds as a home.

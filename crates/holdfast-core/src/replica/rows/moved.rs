@@ -9,9 +9,10 @@ use crate::replica::rows::held::Held;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
-use crate::types::ids::{BucketId, Partition};
+use crate::types::ids::{BucketId, Partition, SYSTEM_BUCKET};
 use crate::types::place::{Place, after_prefix, bucket_of_row};
 use crate::types::storage::{Batch, ReadError, Space, Visit};
+use crate::wire::effect::{Effect, Notice};
 use crate::wire::layout_message::MovedRows;
 use crate::wire::load::{KeyChange, KeyRows, Load, RowLoader};
 use crate::wire::message::{MultipartRow, RangeRows, RecordCopy, Refusal};
@@ -22,6 +23,9 @@ pub(crate) const PAGE_ROWS_MAX: usize = 128;
 
 /// A message of moved rows is full at this many bytes, so that clients' messages do not wait long behind it.
 const MOVED_BYTES_MAX: u64 = 128 << 10;
+
+/// The most keys that are remembered as beyond repair. Another repair finds a forgotten one so again.
+const BEYOND_REPAIR_MAX: usize = 8_192;
 
 /// The placeholder digest that a page of moved rows lists for a damaged row.
 pub(crate) const UNREADABLE: Digest = Digest([0; 16]);
@@ -57,12 +61,13 @@ pub(crate) fn load_for_moved_row(space: Space, key: &[u8], rows: KeyRows) -> Loa
 }
 
 impl MovedRows {
-    /// The rows that must be loaded before [`Rows::merge_moved`] runs.
+    /// The rows that must be loaded before these rows are merged, including the bodies that they may mend.
     pub(crate) fn load(&self) -> Load {
-        let records = self
-            .records
-            .iter()
-            .map(|(place, _)| Load::key(place, KeyRows::change(KeyChange::Any)));
+        let rows = KeyRows {
+            bodies: WantedBodies::All,
+            ..KeyRows::change(KeyChange::Any)
+        };
+        let records = self.records.iter().map(|(place, _)| Load::key(place, rows));
         let indexes = Load::indexes_for_changes(Held::AsHome, self.records.iter().map(|(place, _)| place.clone()));
         records.fold(Load::multipart(&self.multipart).and(indexes), Load::and)
     }
@@ -109,28 +114,89 @@ impl Rows<'_> {
         Some(compared_digest(space, &row))
     }
 
+    /// Whether the last repair of this node's damaged copy has read all other homes of the present layout in vain.
+    pub(crate) fn is_beyond_repair(&self, place: &Place) -> bool {
+        self.state.beyond_repair.get(place) == Some(&self.layout().stamp())
+    }
+
+    pub(crate) fn note_beyond_repair(&mut self, place: &Place) {
+        if self.state.beyond_repair.len() >= BEYOND_REPAIR_MAX {
+            self.state.beyond_repair.clear();
+        }
+        let stamp = self.layout().stamp();
+        self.state.beyond_repair.insert(place.clone(), stamp);
+    }
+
+    pub(crate) fn note_repair_begun(&mut self, place: &Place) {
+        self.state.beyond_repair.remove(place);
+    }
+
     /// Reads as many wanted rows as fit a message. A damaged one fails the read and is repaired, unless the operator
-    /// has given up lost data.
+    /// has given up lost data. If nobody can repair it, its intact remains move (rule U2).
     pub(crate) fn read_moved(&mut self, space: Space, wanted: &[(Vec<u8>, Digest)]) -> Result<MovedRows, Refusal> {
-        let mut moved = MovedRows::default();
+        let (mut moved, mut failure, mut lost) = (MovedRows::default(), None, Vec::new());
         for (key, _) in wanted {
             let (place, _) = Place::parse(key).ok_or(Refusal::Malformed)?;
-            if let Err(error) = self.add_moved(space, key, &place, &mut moved)
-                && !(error == ReadError::Corrupt && self.layout().gives_up())
-            {
-                // Comparisons fetch a damaged row of an upload again. A record is repaired at once instead.
-                if space != Space::Rows {
-                    self.fingerprints_mut().mark_damaged(space, key);
+            match self.add_moved(space, key, &place, &mut moved) {
+                Ok(()) => {}
+                Err(ReadError::Corrupt) if self.moves_unrepaired(space, &place) => {
+                    if space == Space::Rows {
+                        moved
+                            .records
+                            .extend(self.read_remains(&place)?.map(|copy| (place.clone(), copy)));
+                    }
+                    lost.push(place.object_key());
                 }
-                self.io_mut().follow_ups.read_repairs.push(place);
-                return Err(error.into());
+                Err(ReadError::Corrupt) if self.layout().gives_up() => {}
+                Err(error) => {
+                    // Comparisons fetch a damaged row of an upload again. A record is repaired at once instead.
+                    if space != Space::Rows {
+                        self.fingerprints_mut().mark_damaged(space, key);
+                    }
+                    self.io_mut().follow_ups.read_repairs.push(place);
+                    failure = failure.or(Some(error));
+                }
             }
             moved.key_count += 1;
-            if moved.bytes() >= MOVED_BYTES_MAX {
+            // After a failure the remaining rows are read, too, so that all their repairs run before the next request.
+            if failure.is_none() && moved.bytes() >= MOVED_BYTES_MAX {
                 break;
             }
         }
+        if let Some(error) = failure {
+            return Err(error.into());
+        }
+        for of in lost {
+            self.emit(Effect::Notice(Notice::BeyondRepair(of)));
+        }
         Ok(moved)
+    }
+
+    /// Whether waiting for the repair of a damaged row is useless. The registry waits all the same: damage on every
+    /// member would stay for ever, while a member without peers can still be salvaged (rule R4).
+    fn moves_unrepaired(&self, space: Space, place: &Place) -> bool {
+        if space == Space::Rows {
+            return place.bucket != SYSTEM_BUCKET && self.is_beyond_repair(place);
+        }
+        let old_homes = |n| self.layout().old_homes(place.partition, n);
+        (self.buckets().known_n(place.bucket)).is_some_and(|n| old_homes(n).eq([self.me()]))
+    }
+
+    /// A key's record with those of its body rows that are intact, or `None` if the record itself is damaged.
+    pub(crate) fn read_remains(&self, place: &Place) -> Result<Option<RecordCopy>, ReadError> {
+        let record = match self.read_copy(place) {
+            Ok(Some(copy)) => copy.record,
+            Ok(None) | Err(ReadError::Corrupt) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let mut bodies = Vec::new();
+        for sibling in record.siblings() {
+            match self.read_bodies_in(Space::Bodies, place, [sibling]) {
+                Err(ReadError::Corrupt) => {}
+                read => bodies.extend(read?),
+            }
+        }
+        Ok(Some(RecordCopy { record, bodies }))
     }
 
     fn add_moved(&self, space: Space, key: &[u8], place: &Place, moved: &mut MovedRows) -> Result<(), ReadError> {
@@ -141,15 +207,8 @@ impl Rows<'_> {
                 key: key.to_vec(),
                 value,
             }));
-        } else if let Some(copy) = self.read_copy(place)? {
-            let bodies = self.read_bodies(place, &copy.record, WantedBodies::All)?;
-            moved.records.push((
-                place.clone(),
-                RecordCopy {
-                    record: copy.record,
-                    bodies,
-                },
-            ));
+        } else if let Some(copy) = self.read_whole(place)? {
+            moved.records.push((place.clone(), copy));
         }
         Ok(())
     }

@@ -8,7 +8,9 @@ use crate::layout::Layout;
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::rows::copies::MissingBody;
 use crate::replica::rows::moved::{load_for_moved_row, load_page};
+use crate::replica::serve::moved::{lacks_row, load_for_offered_row, take_moved};
 use crate::replica::step::{About, Step};
 use crate::types::bucket::Copies;
 use crate::types::erasure::PieceId;
@@ -50,7 +52,7 @@ pub(super) fn serve_layout(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, a
         }
         LayoutRequest::Fetch(space, wanted) => step.rows_mut().read_moved(*space, &wanted.rows).map(LayoutReply::Rows),
         LayoutRequest::Lacks(what, offered) => lacking(step, *what, &offered.rows).map(LayoutReply::Lacking),
-        LayoutRequest::Merge(rows) => step.rows_mut().merge_moved(rows).map(|()| LayoutReply::Merged),
+        LayoutRequest::Merge(rows) => take_moved(step, rows, MissingBody::Refused).map(|()| LayoutReply::Merged),
         LayoutRequest::Turn(bytes) => Ok(LayoutReply::Wait(step.layouts_mut().book_turn(*bytes))),
     };
     let seq = match result {
@@ -93,7 +95,8 @@ pub(super) fn load_for_layout_request(step: &ReplicaStep<'_>, from: NodeId, ask:
             wanted.rows.iter().map(of_row).collect()
         }
         LayoutRequest::Lacks(ComparisonSubject::Rows(space), offered) => {
-            offered.rows.iter().map(|(key, _)| Load::row(*space, key)).collect()
+            let keys = offered.rows.iter().map(|(key, _)| key);
+            keys.map(|key| load_for_offered_row(step, *space, key)).collect()
         }
         LayoutRequest::Lacks(ComparisonSubject::Chunks, offered) => {
             let chunks = offered.rows.iter().filter_map(|(key, _)| parse_chunk_key(key));
@@ -109,7 +112,7 @@ fn layout_report(step: &ReplicaStep<'_>) -> LayoutReport {
         promised: step.layouts().vote().promised,
         is_choosing: step.layouts().is_choosing(),
         copies: step.buckets().copies_in_use().into_iter().collect(),
-        is_filled: step.disk().sources_to_fill_from().is_empty(),
+        is_filled: step.disk().sources_to_fill_from().is_empty() && !step.layouts().must_read_own_copies(),
         has_handed_over: step.layouts().handover() == HandoverStage::Done
             && step.hints().index().partitions().is_empty(),
     }
@@ -140,14 +143,14 @@ pub(super) fn digests_to_fill(
     }
 }
 
-pub(super) fn lacking(
-    step: &ReplicaStep<'_>,
+fn lacking(
+    step: &mut ReplicaStep<'_>,
     what: ComparisonSubject,
     offered: &[(Vec<u8>, Digest)],
 ) -> Result<Vec<bool>, Refusal> {
     let changing: BTreeSet<_> = step.chunks().changing().collect();
     let lacks = |(key, digest): &(Vec<u8>, Digest)| match what {
-        ComparisonSubject::Rows(space) => Ok(step.rows().digest_of_row(space, key) != Some(*digest)),
+        ComparisonSubject::Rows(space) => Ok(lacks_row(step, space, key, *digest)),
         ComparisonSubject::Chunks => {
             let (partition, id) = parse_chunk_key(key).ok_or(Refusal::Malformed)?;
             // A chunk that is being written or removed counts as missing, and so does one with known damage.

@@ -1,12 +1,13 @@
 //! Answers the other nodes: what a home does with a coordinator's message.
 //!
 //! The functions here have no state. They combine the parts of the replica. `write.rs` stores records and
-//! uploads, `layout.rs` serves changes of the layout, and `garbage.rs`, `replaced.rs` and `tombstones.rs` answer
+//! uploads, `layout.rs` and `moved.rs` serve changes of the layout, and `garbage.rs`, `replaced.rs` and `tombstones.rs` answer
 //! collectors. Reads are answered here and in `testimony.rs`, and `loads.rs` names the rows that each request reads.
 
 pub(crate) mod garbage;
 pub(crate) mod layout;
 pub(crate) mod loads;
+pub(crate) mod moved;
 pub(crate) mod replaced;
 mod testimony;
 pub(crate) mod tombstones;

@@ -1,4 +1,4 @@
-//! A chunk is called short only if it is, and then it holds up a drain only if an object names it (rule E7).
+//! A chunk is called short only if it is, and then its intact fragments move before their holder leaves (rules E7, U2).
 
 use holdfast_core::layout::LayoutEdit::{CancelConversion, Drain};
 use holdfast_core::types::erasure::Piece;
@@ -103,13 +103,15 @@ fn the_rest_of_a_failed_upload_holds_up_no_drain() {
 }
 
 #[test]
-fn a_short_chunk_of_an_object_is_reported_and_keeps_its_holder() {
+fn a_short_chunk_of_an_object_is_reported_and_its_fragment_moves() {
     let (mut cluster, roles) = coded::<2, 1, 4>(None);
     write(&mut cluster, 0);
     commit(&mut cluster, 0);
-    assert!(!is_drained_with_short_chunk(&mut cluster, roles));
+    assert!(is_drained_with_short_chunk(&mut cluster, roles));
     assert!(cluster.events.contains(&ClusterEvent::ChunkShort { of: key("k") }));
+    // The drained member deletes nothing because of a survey.
     assert_eq!(pieces(&cluster, roles[0]).len(), 1);
+    assert_eq!(pieces(&cluster, roles[3]), pieces(&cluster, roles[0]));
 }
 
 /// Seed 9903891: old copies brought back k fragments of a collected chunk, and one of them was wrong.

@@ -198,7 +198,7 @@ fn lie_on(cluster: &SmallCluster, machines: &Machines, mut objects: Range<u128>,
 }
 
 /// Whether something comes true within this time. It is checked after every timer, and time stops then.
-fn happens(cluster: &mut SmallCluster, within_ms: u64, is_true: impl Fn(&SmallCluster) -> bool) -> bool {
+pub(crate) fn happens(cluster: &mut SmallCluster, within_ms: u64, is_true: impl Fn(&SmallCluster) -> bool) -> bool {
     let until_ms = cluster.passed_ms() + within_ms;
     while !is_true(cluster) && cluster.passed_ms() < until_ms {
         cluster.pass_to_next_timer();

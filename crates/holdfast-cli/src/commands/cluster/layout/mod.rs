@@ -23,6 +23,7 @@ use holdfast_terminal::input::arguments::{OFF, bucket_name, or_off};
 use holdfast_terminal::input::byte_size::ByteSize;
 use holdfast_terminal::input::duration;
 use holdfast_terminal::print::Printer;
+use serde_json::json;
 
 /// How often a layout change is previewed at most, when another running change keeps making the preview outdated.
 const PREVIEWS_MAX: u32 = 4;
@@ -429,7 +430,7 @@ async fn change(mut whole: ChangeWithZones, how: &ChangeArgs, json: bool) -> Res
             None => &[ChangePhase::Idle, ChangePhase::Converting],
         };
         let status = wait::until(ends, &how.rest, &before, applied.epoch, json).await?;
-        out.line(closing_sentence(&previewed, &status)?, || status.into_json())?;
+        print_end(&mut out, &previewed, status, &how.rest).await?;
     }
     out.finish()
 }
@@ -449,6 +450,25 @@ fn require_zones_and_witness(whole: &ChangeWithZones, status: &RestAnswer<Layout
         format!("the node runs a release without {lacks}"),
         "upgrade all nodes",
     ))
+}
+
+/// Prints how a change has ended, with the damage that it could not mend.
+async fn print_end(
+    out: &mut Printer,
+    previewed: &RestAnswer<ChangePreviewed>,
+    status: RestAnswer<LayoutStatus>,
+    rest: &RestArgs,
+) -> Result<(), Failure> {
+    let sentence = closing_sentence(previewed, &status)?;
+    let Some(damage) = wait::remaining_damage(rest, &status).await else {
+        return out.line(sentence, || status.into_json());
+    };
+    let text = format!("Done, but damage is left: {} {}", damage.problem, damage.action);
+    out.line(text, || {
+        let mut ended = status.into_json();
+        (ended["damage"], ended["next"]) = (json!(damage.problem), json!(damage.next));
+        ended
+    })
 }
 
 /// The last sentence of a layout command. Fails unless the layout has ended as the preview showed it.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use holdfast_client::connection::Url;
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::layout::{ChangePhase, LayoutStatus};
+use holdfast_client::types::recovery::Diagnosis;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::note;
@@ -16,11 +17,14 @@ use tokio::time::{sleep, timeout};
 use super::output::progress_lines;
 use super::read_status;
 use crate::commands::cluster::member_endpoints::ANSWER_WITHIN;
+use crate::commands::cluster::status::guidance_of;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a progress line is printed when standard error is not a terminal.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The kinds of diagnosis that mean damage. Where a member is down or full, that is the diagnosis instead.
+const DAMAGE_KINDS: [&str; 3] = ["data_loss", "chunk_short", "copies_missing"];
 
 /// Polls until the layout, from `epoch` on, is in one of the phases `ends`. `known` supplies the members' endpoints.
 pub async fn until(
@@ -30,10 +34,7 @@ pub async fn until(
     epoch: u64,
     json: bool,
 ) -> Result<RestAnswer<LayoutStatus>, Failure> {
-    let mut endpoints = args.endpoints()?;
-    let needs_tls = endpoints.iter().all(|endpoint| endpoint.scheme() == "https");
-    let advertised = known.members.iter().filter_map(|member| Url::parse(&member.rest).ok());
-    endpoints.extend(advertised.filter(|endpoint| !needs_tls || endpoint.scheme() == "https"));
+    let endpoints = endpoints(args, known)?;
     let board = StatusBoard::new("layout", json);
     let outcome = tokio::select! {
         outcome = poll(ends, args, endpoints, epoch, &board, json) => outcome,
@@ -45,6 +46,28 @@ pub async fn until(
             .with_advice("follow it with `holdfast cluster layout --wait`, at a member that stays")
             .changes(Changes::Partial("the change goes on".to_owned()))
     })
+}
+
+/// The endpoints of the command line, followed by those of the members.
+fn endpoints(args: &RestArgs, known: &LayoutStatus) -> Result<Vec<Url>, Failure> {
+    let mut endpoints = args.endpoints()?;
+    let needs_tls = endpoints.iter().all(|endpoint| endpoint.scheme() == "https");
+    let advertised = known.members.iter().filter_map(|member| Url::parse(&member.rest).ok());
+    endpoints.extend(advertised.filter(|endpoint| !needs_tls || endpoint.scheme() == "https"));
+    Ok(endpoints)
+}
+
+/// The status's diagnosis after a change, if it is about damage. A change ends without what nobody can mend (rule U2).
+/// The change has succeeded in any case, so a status that cannot be read is no failure.
+pub(super) async fn remaining_damage(args: &RestArgs, ended: &LayoutStatus) -> Option<Diagnosis> {
+    for endpoint in endpoints(args, ended).ok()? {
+        let rest = args.client_at(vec![endpoint]).ok()?;
+        if let Ok(Ok(cluster)) = timeout(ANSWER_WITHIN, rest.cluster()).await {
+            let diagnosis = guidance_of(&cluster)?.diagnosis;
+            return diagnosis.filter(|found| DAMAGE_KINDS.contains(&&*found.kind));
+        }
+    }
+    None
 }
 
 async fn poll(
