@@ -186,7 +186,11 @@ fn compare_range(
     let may_list = what != ComparisonSubject::Chunks || own.count <= listed_max;
     if own.count <= LISTED_AT_ONCE || lacks_many && may_list {
         let rows_max = if lacks_many { ROWS_MAX } else { LISTED_AT_ONCE as usize };
-        return shared_range(step, peer, what, &range.from, &range.to, rows_max).map(Comparison::Rows);
+        match shared_range(step, peer, what, &range.from, &range.to, rows_max) {
+            // A row that was damaged after its fingerprint was computed must not hide the other subranges.
+            Err(Refusal::Damaged) if pieces.len() > 1 && what != ComparisonSubject::Chunks => {}
+            listed => return listed.map(Comparison::Rows),
+        }
     }
     if pieces.len() > 1 {
         return Ok(Comparison::Pieces(in_groups(pieces, range)));

@@ -10,6 +10,7 @@
 
 pub(crate) mod announce;
 pub(crate) mod clock;
+mod damaged_sources;
 pub(crate) mod deleted_runs;
 pub(crate) mod guarantor;
 pub(crate) mod identity;

@@ -18,6 +18,7 @@ use alloc::vec::Vec;
 
 use crate::layout::{Layout, N_ALL};
 use crate::replica::disk::Disk;
+use crate::replica::disk::damaged_sources::DamagedSources;
 use crate::replica::disk::identity::DataState;
 use crate::replica::step::Step;
 use crate::types::announcement::{Announcement, PriorKnowledge};
@@ -46,6 +47,9 @@ pub(crate) const FILL_EVERY_MS: u64 = 1_000;
 
 /// A row that a comparison found missing on this disk: the index of the comparison's phase, and the row's key.
 pub(crate) type MissingRow = (usize, Vec<u8>);
+
+/// Stands for the rows that damage on the other member has hidden from a comparison.
+pub(crate) const HIDDEN_ROWS: MissingRow = (usize::MAX, Vec::new());
 
 /// Whether other members have confirmed that this node's disk is no old copy, and how far a refill has come.
 #[derive(Debug)]
@@ -78,6 +82,7 @@ struct Filling {
     copying: BTreeSet<NodeId>,
     /// The members from which the refill has copied all rows and Paxos acceptor states.
     done: BTreeSet<NodeId>,
+    damaged: DamagedSources,
 }
 
 impl DiskTrust {
@@ -150,9 +155,10 @@ impl DiskTrust {
             .is_some_and(|filling| !filling.done.contains(&node) && !filling.copying.contains(&node))
     }
 
-    /// Whether the disk that is being filled has all rows of this member.
+    /// Whether the disk that is being filled has all rows of this member, or all that are intact there.
     pub(super) fn has_copied(&self, node: NodeId) -> bool {
-        (self.filling.as_ref()).is_some_and(|filling| filling.done.contains(&node))
+        (self.filling.as_ref())
+            .is_some_and(|filling| filling.done.contains(&node) || filling.damaged.is_exhausted(node))
     }
 
     /// Whether the disk is being refilled, and no comparison that counts for the refill has brought the registry yet.
@@ -376,11 +382,13 @@ impl Disk<'_> {
     }
 
     /// Records for the refill that a comparison with a member has covered all rows. `missing` holds the rows that this
-    /// node lacked, or `None` if there were too many or not all are known. Returns whether all rows of the member are
-    /// here now, so that its acceptor states must be copied next (rule C6).
+    /// node lacked, or `None` if there were too many or not all are known. Returns whether all intact rows of the member
+    /// are here now, so that its acceptor states must be copied next (rule C6).
     pub(crate) fn compared(&mut self, node: NodeId, begun_us: u64, missing: Option<BTreeSet<MissingRow>>) -> bool {
         // A comparison with a member that is refilling or unconfirmed does not count, because it may lack rows itself.
         let is_sound = self.trust_of(node) == Some(Trust::Sound);
+        let is_damaged = (self.membership().gossip.facts_of(node)).is_some_and(|facts| facts.pieces.is_damaged);
+        let now_us = self.now().mono_us;
         let Some(filling) = &mut self.state.trust.filling else {
             return false;
         };
@@ -390,9 +398,20 @@ impl Disk<'_> {
             return false;
         };
         let before = filling.missing.insert(node, missing);
+        // The verdict must not change while the acceptor states are copied, because it decides what their copy means.
+        if filling.done.contains(&node) || filling.copying.contains(&node) {
+            return false;
+        }
         let now = &filling.missing[&node];
-        let has_all_rows = now.is_empty() || before.is_some_and(|before| before.is_disjoint(now));
-        has_all_rows && !filling.done.contains(&node) && filling.copying.insert(node)
+        let lasting_count = before.as_ref().map_or(0, |before| before.intersection(now).count());
+        let is_known = before.is_some_and(|before| !before.contains(&HIDDEN_ROWS)) && !now.contains(&HIDDEN_ROWS);
+        let is_copied = if lasting_count > 0 && (is_damaged || now.contains(&HIDDEN_ROWS)) {
+            filling.damaged.note_missing(node, lasting_count, now_us)
+        } else {
+            filling.damaged.forget(node);
+            now.is_empty() || is_known && lasting_count == 0
+        };
+        is_copied && filling.copying.insert(node)
     }
 
     /// Records that copying a member's acceptor states has ended. A failed copy is retried after the next comparison.
@@ -400,6 +419,7 @@ impl Disk<'_> {
         if let Some(filling) = &mut self.state.trust.filling
             && filling.copying.remove(&node)
             && is_whole
+            && !filling.damaged.exhaust(node)
         {
             filling.done.insert(node);
             self.end_filling_if_full();

@@ -3,9 +3,12 @@
 use holdfast_core::config::MESSAGE_LIFE_MS;
 use holdfast_core::node::Input;
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::ids::SYSTEM_BUCKET;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::old_copy::KeptData;
+use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
+use holdfast_core::types::storage::Space;
 use holdfast_core::wire::effect::Notice;
 use holdfast_core::wire::message::{Message, Refusal};
 use holdfast_core::wire::request::{Answer, Put, PutValue, Request, WriteChunk};
@@ -192,6 +195,30 @@ fn two_wiped_disks_give_up_without_a_restart() {
     assert!(is_stuck(&cluster, a) && !cluster.nodes[a].0.refill_status().is_rolled_back);
     give_up(&mut cluster, &[a, b]);
     assert_eq!(read(&mut cluster, a, 3), ["kept"]);
+}
+
+/// A row that was rotten on every other home stayed missing, so the refill neither ended nor counted as stuck. The status
+/// advised waiting for ever.
+#[test]
+fn a_refill_is_stuck_on_a_row_that_no_home_has_intact() {
+    for space in [Space::Bodies, Space::Rows] {
+        let (mut cluster, [a, b, c, _]) = four_nodes_with_bucket(None);
+        must_put(&mut cluster, 1, a, value("rotten"));
+        cluster.pass_ms(5_000);
+        for at in [b, c] {
+            let store = &mut cluster.nodes[at].1;
+            let keys = Vec::from_iter(store.rows(space).map(|(key, _)| key.to_vec()));
+            let key = keys
+                .iter()
+                .find(|key| Place::parse(key).is_some_and(|(of, _)| of.bucket != SYSTEM_BUCKET));
+            assert!(store.corrupt(space, key.expect("every home has the row")));
+        }
+        cluster.loses_comparisons = false;
+        cluster.wipe(a, true);
+        cluster.pass_ms(REFILL_MS);
+        assert!(is_stuck(&cluster, a), "{space:?}");
+        give_up(&mut cluster, &[a]);
+    }
 }
 
 /// Rolls one member back to a snapshot that holds a piece of an object which was deleted and collected since.
