@@ -99,7 +99,10 @@ class Follower:
             # Of several sources to salvage, the operator offers those that exist.
             if any(step.kind == "salvage" and self.can_do(step) for step in way):
                 way = tuple(step for step in way if step.kind != "salvage" or self.can_do(step))
-            found += [way] * (self.attempts[advice.source, way] < attempts_max and all(map(self.can_do, way)))
+            # A disk that the way replaces is an old disk for its later steps.
+            has_old_disk = any(step.kind == "mount_empty_disk" for step in way)
+            is_possible = all(self.can_do(step) or (has_old_disk and step.kind == "salvage") for step in way)
+            found += [way] * (is_possible and self.attempts[advice.source, way] < attempts_max)
         return found
 
     def run_command(self, advice, step, words):

@@ -31,7 +31,8 @@ class Shape:
 
 
 SHAPES = {
-    "one-node": Shape("a", weight=2, verbs=DISK_FAULTS | MEMBER_FAULTS | CHANGES | {"grow": 3, "snapshot": 3}),
+    # A founder without seeds would found a second cluster on an empty disk.
+    "one-node": Shape("a", weight=2, verbs=DISK_FAULTS | MEMBER_FAULTS | CHANGES | {"grow": 3, "snapshot": 3, "swap": 0}),
     # A code of 4+2 needs all six disks, so none can be drained.
     "six-disks": Shape("a", 6, weight=2, verbs=DISK_FAULTS | MEMBER_FAULTS | {"grow": 1}),
     "three-nodes": Shape("abc", weight=10),

@@ -177,13 +177,15 @@ class World:
         self.gone.add(member)
 
     def mount_empty_disks(self, members):
-        with self.switched_off(members):
+        """A machine with one disk leaves with it, and the status then asks for a new one."""
+        with self.switched_off(list(filter(self.is_disk, members))):
             for member in members:
                 if member not in self.gone:
                     self.shelve(member)
-                self.paths[member].unlink(missing_ok=True)
-                self.paths[member].mkdir()
-                self.gone.remove(member)
+                if self.is_disk(member):
+                    self.paths[member].unlink()
+                    self.paths[member].mkdir()
+                    self.gone.remove(member)
         self.wait_until_ready()
 
     def new_path(self, name):
