@@ -235,7 +235,8 @@ impl ReadRepairOp {
         if !is_known || step.replica_mut().write_over_damage(&self.place, copy).is_err() {
             return false;
         }
-        if !self.damaged.is_empty() {
+        // An acknowledged write is on two homes. If only bodies are damaged here, this home still knows its record.
+        if self.damaged.len() + usize::from(self.own_remains.is_none()) > 1 {
             let nodes = core::mem::take(&mut self.damaged);
             let of = self.place.object_key();
             step.anti_entropy.copies_lost += 1;

@@ -417,3 +417,15 @@ fn the_last_remains_of_a_chunk_keep_their_holder_until_the_object_is_deleted() {
     cluster.pass_ms(MINUTE_MS);
     assert_eq!(members(&cluster, 1), [1]);
 }
+
+/// A get that failed for damage began no repair. So it kept failing beside an intact copy, and the status stayed green.
+#[test]
+fn a_get_that_fails_for_damage_has_the_homes_repair_their_copies() {
+    let mut cluster = filled(3, 0, None);
+    (0..2).for_each(|at| rot(&mut cluster, at, Space::Bodies, is_k0));
+    assert!(!are_readable(&mut cluster, 0, &["k0"]));
+    cluster.pass_ms(1_000);
+    assert!((0..3).all(|at| are_readable(&mut cluster, at, &["k0"])));
+    let is_loss = |event: &ClusterEvent| matches!(event, ClusterEvent::CopiesLost { .. });
+    assert!(!cluster.events.iter().any(is_loss));
+}

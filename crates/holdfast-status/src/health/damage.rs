@@ -92,6 +92,7 @@ impl ClusterHealth<'_> {
                 "keep everything running: {name} refills its records once it has room, all other {noun} are up, and \
                  every bucket can lose all damaged ones"
             ))
+            .otherwise([AdviceStep::from(Step::Repair).followed_by(", which lists what no disk has intact")])
             .otherwise([
                 Step::BackUp.into(),
                 AdviceStep::new("mount_empty_disk", "replace the disk").of_members([name]),

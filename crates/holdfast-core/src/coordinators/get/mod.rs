@@ -29,6 +29,7 @@ use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
 use crate::replica::rows::held::Held;
+use crate::replica::serve::repair_own_copy;
 use crate::replica::step::{About, Step};
 use crate::stand_ins::StandIns;
 use crate::types::bucket::BucketSettings;
@@ -348,11 +349,17 @@ impl GetOp {
             QuorumState::Pending => self.next_wake(step),
             QuorumState::Met if self.waits_for_holders(step) => self.next_wake(step),
             QuorumState::Met => self.finish(step),
-            QuorumState::Unreachable => {
-                self.origin.answer(step, Answer::ReadFailed(self.unreachable_fault()));
-                Progress::Done
-            }
+            QuorumState::Unreachable => self.fail(step, self.unreachable_fault()),
         }
+    }
+
+    /// Answers with a fault. After damage it begins a repair, or the next get would fail in the same way.
+    fn fail(&mut self, step: &mut CoordinatorStep<'_>, fault: ReadFault) -> Progress {
+        if self.refusal == Some(Refusal::Damaged) {
+            repair_own_copy(step.replica_mut(), &self.place);
+        }
+        self.origin.answer(step, Answer::ReadFailed(fault));
+        Progress::Done
     }
 
     fn next_wake(&self, step: &CoordinatorStep<'_>) -> Progress {
@@ -381,13 +388,11 @@ impl GetOp {
             merged.merge(record);
         }
         if let Some(fault) = self.unproven_fault(step) {
-            self.origin.answer(step, Answer::ReadFailed(fault));
-            return Progress::Done;
+            return self.fail(step, fault);
         }
         if self.lacks_a_body(&merged) {
             if self.asked_for_all {
-                self.origin.answer(step, Answer::ReadFailed(ReadFault::Damaged));
-                return Progress::Done;
+                return self.fail(step, ReadFault::Damaged);
             }
             return self.ask_for_all_bodies(step);
         }

@@ -71,6 +71,10 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
                 None if is_past_damage => serve_recall_past_damage(step, &place),
                 None => serve_read(step, &place, known, bodies),
             });
+            // A repair's own read starts no further repair, or two damaged homes would keep each other busy.
+            if !to_merge && matches!(result, Err(Refusal::Damaged)) {
+                repair_own_copy(step, &place);
+            }
             let reply = Message::ReadReply { op, result };
             if is_before_lock {
                 // Sync before answering, so that a power cut cannot make this node forget the bucket's object lock.
@@ -131,12 +135,17 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
     }
 }
 
-/// Recalls a key of which this member has a damaged copy. An unreadable record is reported as none. A home also begins
-/// to repair its copy, which cannot start a loop, because no repair sends this request.
-fn serve_recall_past_damage(step: &mut ReplicaStep<'_>, place: &Place) -> Result<ReadResult, Refusal> {
+/// Has a home repair a copy that a read has found damaged. Only that home can replace it (rule D2).
+pub(crate) fn repair_own_copy(step: &mut ReplicaStep<'_>, place: &Place) {
     if step.buckets().is_home_of(step.me(), place) {
         step.io_mut().follow_ups.read_repairs.push(place.clone());
     }
+}
+
+/// Recalls a key of which this member has a damaged copy. An unreadable record is reported as none. A home also begins
+/// to repair its copy, which cannot start a loop, because no repair sends this request.
+fn serve_recall_past_damage(step: &mut ReplicaStep<'_>, place: &Place) -> Result<ReadResult, Refusal> {
+    repair_own_copy(step, place);
     match serve_recall(step, place, WantedBodies::None) {
         Err(Refusal::Damaged) => Ok(ReadResult::Recalled(Box::new(recollect(step, place, Record::new())))),
         recalled => recalled,
