@@ -30,7 +30,8 @@ def start(run, step):
 
 
 def lose(run, step):
-    for member in members_of(run, step):
+    """One member always stays, also if a growth before this step has failed."""
+    for member in members_of(run, step)[: len(run.world.present()) - 1]:
         run.world.shelve(member)
 
 

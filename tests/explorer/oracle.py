@@ -101,13 +101,13 @@ def check_losses(ledger, seen, told, restored=(), spared=()):
     return set(excuses.values())
 
 
-def check_status(is_green, seen):
-    """A green status needs every read to succeed, and the advice to restore objects needs one that fails."""
+def check_status(is_green, ledger, seen):
+    """A green status needs every read to succeed, and the advice to restore objects needs one that fails or is wrong."""
     failing = {subject: state for subject, state in seen.items() if isinstance(state, Unreadable)}
     if is_green and failing:
         raise Violation(FALSE_VERDICT, f"the status is green, although reads fail: {some_of(failing)}")
-    if not is_green and not failing:
-        raise Violation(FALSE_VERDICT, "the status advises a restore, although every read succeeds")
+    if not is_green and not ledger.wrong(seen):
+        raise Violation(FALSE_VERDICT, "the status advises a restore, although every read is right")
 
 
 def has_checked_all(done):

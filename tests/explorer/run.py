@@ -103,7 +103,10 @@ class Run:
         destroyed = before - self.evidence.with_record(self.ledger, self.directories())
         for subject in destroyed:
             self.ledger.last(subject).is_destroyed = True
-        self.restored |= destroyed if step.verb == "restore" else set()
+        if step.verb == "restore":
+            # The snapshot also replaces the damage of earlier steps, by which their losses could have been noticed.
+            hides_all = self.struck <= set(step.words)
+            self.restored |= {subject for subject in self.ledger if self.ledger.last(subject).is_destroyed} if hides_all else destroyed
         self.struck.update(step.words)
         self.log(f"destroys the last record of {len(destroyed)} subjects")
 
@@ -152,7 +155,7 @@ class Run:
         else:
             ending = self.follower.follow()
         seen = self.read() if is_failing == (ending == GREEN) else seen
-        oracle.check_status(ending == GREEN, seen)
+        oracle.check_status(ending == GREEN, self.ledger, seen)
         return ending, seen
 
     def check_erased(self, seen):

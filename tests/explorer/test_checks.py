@@ -87,11 +87,11 @@ def test_the_limits_excuse_only_what_a_step_has_destroyed(ledger):
             oracle.check_losses(ledger, seen, told, spared={BUCKET})
 
 
-def test_a_false_status_is_seen():
+def test_a_false_status_is_seen(ledger):
     for is_green, seen in ((True, RIGHT), (False, RIGHT | {KEPT: BROKEN})):
-        oracle.check_status(is_green, seen)
+        oracle.check_status(is_green, ledger, seen)
         with fails_as(FALSE_VERDICT):
-            oracle.check_status(not is_green, seen)
+            oracle.check_status(not is_green, ledger, seen)
 
 
 def test_a_verdict_that_omits_or_invents_a_loss_is_seen():
