@@ -17,7 +17,7 @@ use holdfast_objects::features::expiry::pause::buckets_with_rules;
 use holdfast_s3::encoding::time::iso_date;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_store::old_copies;
-use holdfast_store::salvage::{Mended, REPORT_FILE, RowLoss};
+use holdfast_store::salvage::{Damage, Mended, REPORT_FILE, RowLoss};
 use holdfast_terminal::print::{note, short_date};
 use serde::{Deserialize, Serialize};
 
@@ -108,9 +108,8 @@ impl MendReport {
         };
         let unreadable = [&found.without_body, &mended.cut_off].into_iter();
         let settings = reconciled.lost_entries.union(&reconciled.without_record);
-        let mut lost_periods = Vec::from_iter(mended.damage.iter().filter_map(|damage| Period::of(&damage.loss)));
-        lost_periods.dedup();
-        let file = |damage: &holdfast_store::salvage::Damage| DamagedFile {
+        let lost_periods = Period::all_of(&mended.damage);
+        let file = |damage: &Damage| DamagedFile {
             path: damage.path.display().to_string(),
             what: damage.what.clone(),
         };
@@ -212,6 +211,13 @@ impl BucketLoss {
 }
 
 impl Period {
+    /// The periods whose writes this damage to journals has destroyed.
+    pub(super) fn all_of(damage: &[Damage]) -> Vec<Self> {
+        let mut periods = Vec::from_iter(damage.iter().filter_map(|damage| Period::of(&damage.loss)));
+        periods.dedup();
+        periods
+    }
+
     fn of(loss: &RowLoss) -> Option<Self> {
         let RowLoss::Writes { before, after } = loss else {
             return None;

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use super::Consent;
 use super::registry::RegistryDifferences;
 use super::source::SourceDisk;
+use crate::salvage::mend_report::Period;
 use crate::salvage::progress::Progress;
 
 /// The most objects of each finding that a salvage names as text, so that the result stays in sight. JSON has all.
@@ -304,7 +305,7 @@ impl SalvageReport {
         failure.with_advice(advice).changes(self.changes())
     }
 
-    fn summary_text(&self) -> String {
+    fn summary_text(&self, periods: &[Period]) -> String {
         let mut lines = vec![format!("Saved {}.", self.saved_text())];
         if self.damaged_pieces > 0 {
             lines.push(format!(
@@ -333,10 +334,24 @@ impl SalvageReport {
         if !self.unlisted_buckets.is_empty() {
             lines.push(format!("Could not check {}.", some_of(&self.unlisted_buckets)));
         }
+        // The check covers only the objects that the cluster lists, so these lines must follow its "none is lost".
+        if self.count(ObjectFinding::Damaged) > 0 {
+            let count = amount(self.count(ObjectFinding::Damaged), "object");
+            lines.push(format!(
+                "Missing in the cluster, and incomplete on the old disks: {count}."
+            ));
+        }
+        if !periods.is_empty() {
+            lines.push(format!(
+                "The old disks have lost their writes {}. If no other member had those, objects, locks and deletions \
+                 of that time are missing, and their keys are unknown.",
+                Vec::from_iter(periods.iter().map(Period::text)).join(", ")
+            ));
+        }
         lines.join("\n")
     }
 
-    fn summary_json(&self, damage: &[String], next: &Advice) -> Value {
+    fn summary_json(&self, damage: &[String], periods: &[Period], next: &Advice) -> Value {
         let count = |finding| self.count(finding);
         json!({
             "pieces": { "saved": self.saved_pieces, "bytes": self.saved_bytes, "damaged": self.damaged_pieces },
@@ -353,21 +368,20 @@ impl SalvageReport {
             },
             "registry": self.registry.as_ref().map(RegistryDifferences::json),
             "damage": damage,
+            "unreadable_periods": periods,
             "next": next,
         })
     }
 
     pub fn finish(mut self, disks: &[SourceDisk]) -> Result<(), Failure> {
         let stores = disks.iter().flat_map(SourceDisk::stores);
-        let damage = Vec::from_iter(
-            stores
-                .flat_map(|source| source.store.damage())
-                .map(|found| found.to_string()),
-        );
+        let found = Vec::from_iter(stores.flat_map(|source| source.store.damage()));
+        let damage = Vec::from_iter(found.iter().map(ToString::to_string));
+        let periods = Period::all_of(&found);
         if !damage.is_empty() && !self.out.is_json() {
             note(format_args!("note: the old disks are damaged: {}", some_of(&damage)));
         }
-        let (mut text, failure) = (self.summary_text(), self.failure());
+        let (mut text, failure) = (self.summary_text(&periods), self.failure());
         let next = match &failure {
             Some(failure) => failure.next.as_deref().cloned().unwrap_or_default(),
             None => self.advice_after_success(disks),
@@ -375,7 +389,7 @@ impl SalvageReport {
         if failure.is_none() && !next.ways.is_empty() {
             text = format!("{text}\nNext, {}.", next.text());
         }
-        let value = self.summary_json(&damage, &next);
+        let value = self.summary_json(&damage, &periods, &next);
         self.out.lines(text, || value)?;
         self.out.finish()?;
         failure.map_or(Ok(()), Err)

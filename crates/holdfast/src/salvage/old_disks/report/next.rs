@@ -100,7 +100,7 @@ impl SalvageReport {
             .otherwise((self.count(ObjectFinding::Earlier) > 0).then_some(earlier))
             .otherwise([AdviceStep::new(
                 "restore_objects",
-                "restore the objects above from a backup",
+                "restore the lost and the incomplete objects above from a backup",
             )])
     }
 
@@ -156,7 +156,8 @@ impl SalvageReport {
         }
         let Some(paths) = &self.erasable else {
             let wait = AdviceStep::new("wait", "keep the old disks until `holdfast cluster status` is green");
-            return Advice::first([wait, self.again(&[])]);
+            return Advice::first([wait, self.again(&[])])
+                .caution("If the status still names this salvage, do what it says after that.");
         };
         let text = format!("erase {}, which the cluster no longer needs", paths.join(", "));
         Advice::first((!paths.is_empty()).then(|| AdviceStep::new("erase", text).of_paths(paths)))

@@ -262,3 +262,21 @@ def test_objects_under_a_lost_key_are_lost(site):
     assert (code, summary["objects"], lost(site)) == (1, {"checked": 10, "unchecked": 0}, expected), summary
     assert {f"files/{found['key']}" for found in site.rest("POST", "/v1/lost-objects/check")["lost"]} == expected
     until(lambda: site.rest("GET", "/v1/cluster")["verdict"] == "data_loss")
+
+
+@pytest.mark.soak
+def test_a_salvage_names_the_time_that_an_old_journal_has_lost(new_machine, work):
+    """The end of an old disk's journal was zeroed. The salvage said that none is lost, and named only a few bad bytes."""
+    rack = rack_of(THREE_NODES, new_machine, work)
+    machine, s3, body = rack.first, rack.first.s3(), random.randbytes(500)
+    s3.create_bucket(Bucket="plain")
+    s3.put_object(Bucket="plain", Key="late", Body=body)
+    machine.holdfast("repair")
+    damaged, intact = keep_only_the_first(rack, lambda disk: None)
+    [journal] = damaged.glob("store/rows/*.jnl")
+    written = journal.read_bytes()
+    journal.write_bytes(written[: written.index(body)].ljust(len(written), b"\0"))
+    assert salvage(machine, intact)[1]["unreadable_periods"] == []
+    _, summary, _ = salvage(machine, damaged)
+    assert [period["to"] for period in summary["unreadable_periods"]] == [None] and not steps(summary, "erase")
+    assert "to the node's last stop. If no other member had those" in machine.holdfast("salvage", str(damaged)).stdout
