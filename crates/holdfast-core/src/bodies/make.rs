@@ -12,7 +12,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::bodies::gather::{Gather, GatherFault, Gathered, Source, Wanted, note_mismatch};
+use crate::bodies::gather::{GatherFault, GatherInParts, Gathered, Source, Wanted, note_mismatch};
 use crate::bodies::placement::{Placement, are_pieces_moving};
 use crate::bodies::strays::note_if_stray;
 use crate::bodies::write::write_refusal;
@@ -249,7 +249,7 @@ struct MakePieceOp {
     wanted: WantedPiece,
     lane: MakeLane,
     /// Reads the piece's sources. It is `None` once they are read, which frees their bytes.
-    gather: Option<Gather>,
+    gather: Option<GatherInParts>,
     stage: Stage,
 }
 
@@ -286,8 +286,7 @@ impl MakePieceOp {
             hedge_ms: HEDGE_MS,
         };
         let id = step.new_op();
-        let mut gather = Gather::new(step, id, to_gather, sources);
-        gather.exclude(step.me(), piece);
+        let gather = GatherInParts::new(step, id, to_gather, sources, piece);
         let stage = (request.unverified).map_or(Stage::Waiting(step.now().after_us(wait_us)), Stage::Verifying);
         let op = Self {
             id,
@@ -312,11 +311,17 @@ impl MakePieceOp {
             }
             (&Stage::Gathering(deadline_us), Some(gather)) => match gather.handle(step, event) {
                 Some(Ok(gathered)) => self.take(step, gathered),
-                Some(Err(GatherFault::Short)) => self.finish(step, MakeOutcome::Short),
+                Some(Err(GatherFault::Short)) => {
+                    step.chunks_mut().pieces_mut().note_beyond_repair(self.wanted.id);
+                    self.finish(step, MakeOutcome::Short)
+                }
                 Some(Err(GatherFault::Unreadable)) => self.fail(step, Refusal::Damaged),
                 Some(Err(GatherFault::Away(_) | GatherFault::Busy)) => self.fail(step, Refusal::Absent),
                 None if now_us >= deadline_us => self.fail(step, Refusal::Absent),
-                None => Progress::Until(gather.wake_us(now_us).min(deadline_us)),
+                None => {
+                    self.id = gather.op();
+                    Progress::Until(gather.wake_us(now_us).min(deadline_us))
+                }
             },
             _ => Self::await_runtime(step),
         }

@@ -88,7 +88,8 @@ pub enum Notice {
     /// A rolled-back disk has been refilled from members that gave up. The runtime must mark its old rows as unsalvaged,
     /// as it does when the core reads them (rule U3).
     OldRowsNeedSalvage,
-    /// No home has an intact copy of a key's record or small body, and a layout change goes on without it (rule U2).
+    /// No home has an intact copy of a key's record or small body. A layout change goes on without it, but a former home
+    /// keeps the last trace of a record (rule U2).
     BeyondRepair(ObjectKey),
     /// No home could repair a damaged record, so this node took the copy of a member that hands over (rule U2).
     RecordTakenFromFormerHome(ObjectKey),

@@ -29,8 +29,9 @@ impl Inner {
                         key = of.key,
                         bucket = %of.bucket,
                         left_out,
-                        "no member has an intact copy of an object, so the layout change goes on without it. `holdfast \
-                         repair` lists all such objects; restore them from a backup, or delete them"
+                        "no member has an intact copy of an object. The layout change goes on without it, or waits for this \
+                         key if no home has a record of it. Restore such objects from a backup, or delete them; \
+                         `holdfast repair` lists those with a record"
                     );
                 }
             }

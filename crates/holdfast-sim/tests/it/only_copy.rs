@@ -17,12 +17,19 @@ use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies, WriteChunk};
 
-use crate::members::{BUCKET, MINUTE_MS, cluster, edits, exists, members, object, replace, write};
+use crate::members::{
+    BUCKET, MINUTE_MS, cluster, edits, exists, members, object, replace, with_bucket_and_spares, write,
+};
 use crate::planted::{holds_only_without, must_be_caught};
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, chunked_value, key, node_at};
+use crate::small_cluster::{BEGINNING_MS, PARTITION_BITS, SmallCluster, chunked_value, collect_soon, key, node_at};
+use crate::versions::requests::removal;
 use crate::witness::happens;
 
 const NAMES: [&str; 5] = ["k0", "k1", "k2", "k3", "k4"];
+const VERSIONED: BucketSettings = BucketSettings {
+    versioning: Versioning::Enabled,
+    ..BUCKET
+};
 
 fn filled(founders: u64, spares: usize, fault: Option<Planted>) -> SmallCluster {
     let mut cluster = cluster(founders, spares, fault);
@@ -56,6 +63,10 @@ fn rot(cluster: &mut SmallCluster, at: usize, space: Space, is_chosen: impl Fn(&
 
 fn is_object(place: &Place) -> bool {
     place.bucket == BUCKET.id
+}
+
+const fn is_version(place: &Place) -> bool {
+    !place.version.is_null()
 }
 
 fn is_k0(place: &Place) -> bool {
@@ -276,21 +287,7 @@ fn a_single_node_grows_with_a_rotten_record_of_a_conditional_write() {
 #[test]
 fn a_version_moves_without_its_rotten_manifest() {
     let mut cluster = filled(1, 1, None);
-    let settings = BucketSettings {
-        versioning: Versioning::Enabled,
-        ..BUCKET
-    };
-    let value = chunked_value();
-    write(
-        &mut cluster,
-        0,
-        Put {
-            settings,
-            value,
-            ..object("large")
-        },
-    );
-    let is_version = |place: &Place| !place.version.is_null();
+    write_large(&mut cluster, VERSIONED);
     rot(&mut cluster, 0, Space::Bodies, is_version);
     change(&mut cluster, &[replace(0, 1)]);
     assert_eq!(members(&cluster, 1), [1]);
@@ -348,8 +345,8 @@ fn a_drain_that_leaves_redundancy_reads_no_body_that_stays() {
     );
 }
 
-/// Writes an object of one chunk, and lets all copies of that chunk rot.
-fn lose_a_chunk(cluster: &mut SmallCluster) {
+/// Writes the only chunk of the object `large`, and then the object.
+fn write_large(cluster: &mut SmallCluster, settings: BucketSettings) {
     let chunk = WriteChunk {
         settings: BUCKET,
         owner: key("large"),
@@ -357,7 +354,7 @@ fn lose_a_chunk(cluster: &mut SmallCluster) {
             part: PartId(7),
             index: 0,
         },
-        commit_deadline_ms: u64::MAX,
+        commit_deadline_ms: BEGINNING_MS + cluster.passed_ms() + MINUTE_MS,
         body: vec![7].into(),
     };
     assert_eq!(cluster.ask(0, Request::WriteChunk(chunk)), Answer::ChunkWritten);
@@ -366,10 +363,16 @@ fn lose_a_chunk(cluster: &mut SmallCluster) {
         cluster,
         0,
         Put {
+            settings,
             value,
             ..object("large")
         },
     );
+}
+
+/// Writes an object of one chunk, and lets all copies of that chunk rot.
+fn lose_a_chunk(cluster: &mut SmallCluster) {
+    write_large(cluster, BUCKET);
     for (_, store) in &mut cluster.nodes {
         for copy in Vec::from_iter(store.pieces().map(|piece| piece.id())) {
             assert!(store.corrupt_piece(copy));
@@ -428,4 +431,88 @@ fn a_get_that_fails_for_damage_has_the_homes_repair_their_copies() {
     assert!((0..3).all(|at| are_readable(&mut cluster, at, &["k0"])));
     let is_loss = |event: &ClusterEvent| matches!(event, ClusterEvent::CopiesLost { .. });
     assert!(!cluster.events.iter().any(is_loss));
+}
+
+/// The new home's index had no references to the version's parts, so the sweep took its intact chunks for garbage.
+#[test]
+fn the_chunks_of_a_version_without_its_manifest_stay_until_it_is_removed() {
+    let mut cluster = with_bucket_and_spares(SmallCluster::configured(1, None, collect_soon), 1);
+    write_large(&mut cluster, VERSIONED);
+    rot(&mut cluster, 0, Space::Bodies, is_version);
+    change(&mut cluster, &[replace(0, 1)]);
+    assert_eq!(members(&cluster, 1), [1]);
+    let is_swept = |cluster: &SmallCluster| cluster.nodes[1].1.pieces().next().is_none();
+    assert!(!happens(&mut cluster, 120 * MINUTE_MS, is_swept));
+
+    let records = rows(&cluster, 1, Space::Rows, is_version);
+    let (place, _) = Place::parse(&records[0]).expect("a row key");
+    let removal = Put {
+        settings: VERSIONED,
+        key: key("large"),
+        ..removal(place.version)
+    };
+    write(&mut cluster, 1, removal);
+    assert!(happens(&mut cluster, 120 * MINUTE_MS, is_swept));
+}
+
+/// The fill skipped the rotten record. So the version before it became current, and a deleted object returned.
+#[test]
+fn the_rotten_record_of_a_version_moves_from_the_index() {
+    for value in [PutValue::Deletion, object("newer").value] {
+        let mut cluster = filled(1, 1, None);
+        let put = |value| Put {
+            settings: VERSIONED,
+            value,
+            ..object("versioned")
+        };
+        write(&mut cluster, 0, put(object("older").value));
+        let older = rows(&cluster, 0, Space::Rows, is_version);
+        write(&mut cluster, 0, put(value));
+        let held =
+            |cluster: &SmallCluster, at| [Space::Rows, Space::Bodies].map(|space| rows(cluster, at, space, is_version));
+        let before = held(&cluster, 0);
+        rot(&mut cluster, 0, Space::Rows, |place| {
+            is_version(place) && place.row_key() != older[0]
+        });
+        change(&mut cluster, &[replace(0, 1)]);
+        assert_eq!(members(&cluster, 1), [1]);
+        assert_eq!(held(&cluster, 1), before);
+        assert_eq!(cluster.notices, []);
+    }
+}
+
+/// The former home dropped the rotten record. The key then seemed absent, and no member knew of the loss.
+#[test]
+fn the_last_trace_of_a_record_keeps_its_holder_until_the_key_is_written() {
+    for value in [PutValue::Deletion, object("k0").value] {
+        let mut cluster = filled(1, 1, None);
+        rot(&mut cluster, 0, Space::Rows, is_k0);
+        change(&mut cluster, &[replace(0, 1)]);
+        assert_eq!(cluster.nodes[0].0.move_progress().0, HandoverStage::Rows);
+        assert_eq!(rows(&cluster, 0, Space::Rows, is_object).len(), 1);
+        assert!(is_reported(&cluster, "k0") && are_readable(&mut cluster, 1, &NAMES[1..]));
+
+        write(&mut cluster, 1, Put { value, ..object("k0") });
+        cluster.pass_ms(MINUTE_MS);
+        assert_eq!(members(&cluster, 1), [1]);
+    }
+}
+
+#[test]
+fn a_record_that_is_rotten_everywhere_holds_up_no_drain() {
+    let mut cluster = filled(3, 0, None);
+    (0..3).for_each(|at| rot(&mut cluster, at, Space::Rows, is_k0));
+    drain_to_one(&mut cluster);
+    assert!(cluster.nodes[0].0.disk_health().damage.is_damaged);
+    assert!(matches!(get(&mut cluster, 0, "k0"), Answer::ReadFailed(_)));
+}
+
+/// The leaving member dropped its unreadable record without an offer, and the last intact body with it.
+#[test]
+fn a_leaving_member_hands_over_the_body_of_its_rotten_record() {
+    let mut cluster = filled(2, 0, None);
+    rot(&mut cluster, 0, Space::Bodies, is_k0);
+    rot(&mut cluster, 1, Space::Rows, is_k0);
+    drain_to_one(&mut cluster);
+    assert!(are_readable(&mut cluster, 0, &NAMES));
 }

@@ -19,6 +19,8 @@ pub struct MemoryPiece {
     pub body: PieceBody,
     /// Whether reads of the piece return [`ReadError::Corrupt`]. Its bytes are still those that were written.
     pub is_damaged: bool,
+    /// The offset of a damaged piece's only rotten byte, so that other ranges can be read. `None`: all reads fail.
+    rotten_byte: Option<u32>,
 }
 
 impl MemoryPiece {
@@ -140,7 +142,16 @@ impl MemoryStore {
         let Some(stored) = self.pieces.get_mut(&id) else {
             return false;
         };
-        stored.is_damaged = true;
+        (stored.is_damaged, stored.rotten_byte) = (true, None);
+        true
+    }
+
+    /// Like [`Self::corrupt_piece`], but only reads of the block with this offset in the piece fail.
+    pub fn corrupt_piece_at(&mut self, id: PieceId, offset: u32) -> bool {
+        let Some(stored) = self.pieces.get_mut(&id) else {
+            return false;
+        };
+        (stored.is_damaged, stored.rotten_byte) = (true, Some(offset));
         true
     }
 
@@ -200,7 +211,9 @@ impl MemoryStore {
         let Some(stored) = self.piece(range.id) else {
             return Ok(None);
         };
-        if stored.is_damaged {
+        let block_bytes = self.block_bytes();
+        let blocks = range.from / block_bytes..range.from.saturating_add(range.length).div_ceil(block_bytes);
+        if stored.is_damaged && stored.rotten_byte.is_none_or(|at| blocks.contains(&(at / block_bytes))) {
             return Err(ReadError::Corrupt);
         }
         let PieceBody { checksums, bytes, .. } = &stored.body;
@@ -267,6 +280,7 @@ impl MemoryStore {
             header: new.header,
             body: new.body,
             is_damaged: false,
+            rotten_byte: None,
         };
         let added = vec![stored.entry()];
         Ok(self.pieces.insert(id, stored).is_none().then_some(added))

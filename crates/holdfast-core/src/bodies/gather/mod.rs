@@ -8,8 +8,9 @@
 //! **Invariant**: every byte has passed a checksum of the first write, on its disk or after it was rebuilt.
 //!
 //! **Weak**: a piece with a damaged block is of no use for the whole range. So more than m damaged fragments
-//! make a range unreadable even if the damage lies in different blocks.
+//! make a client's range unreadable even if the damage lies in different blocks. `in_parts.rs` mends that for repairs.
 
+mod in_parts;
 mod plan;
 mod survey;
 
@@ -36,6 +37,7 @@ use crate::wire::operation::OperationEvent;
 use crate::wire::piece_message::{HeldPieces, PieceReply, PieceRequest};
 use crate::wire::request::LAST_RESORT_READ;
 
+pub(super) use in_parts::GatherInParts;
 pub(super) use plan::Source;
 pub(super) use survey::GatherFault;
 
@@ -46,6 +48,7 @@ const RESEND_AFTER_HEDGES: u64 = 6;
 const PATIENCE_US: u64 = 100_000;
 
 /// The range of a chunk that is to be gathered from its pieces.
+#[derive(Clone)]
 pub(super) struct Wanted {
     pub(super) partition: Partition,
     pub(super) chunk: ChunkId,
@@ -89,6 +92,8 @@ pub(super) struct Gather {
     /// Some pieces that this read cannot use may be intact, so its failure does not prove that the chunk is lost.
     has_doubts: bool,
     has_met_conflict: bool,
+    /// A piece is unusable because of a checksum mismatch, so its other blocks may be intact.
+    has_met_damage: bool,
     /// The slow members, whose pieces are read only if the other members' pieces do not suffice.
     slow: Vec<NodeId>,
     hedges: u32,
@@ -114,6 +119,7 @@ impl Gather {
             unusable: Vec::new(),
             has_doubts: false,
             has_met_conflict: false,
+            has_met_damage: false,
             hedges: 0,
             reads: Vec::new(),
             survey: Survey::default(),
@@ -296,6 +302,7 @@ impl Gather {
             }
             other => {
                 self.has_doubts |= other != Err(Refusal::Damaged);
+                self.has_met_damage |= other == Err(Refusal::Damaged);
                 self.exclude(node, piece);
             }
         }

@@ -138,7 +138,8 @@ impl Offer {
     }
 
     /// Whether the homes have all that is intact of a short chunk on this disk (rule U2). A damaged piece cannot move. It
-    /// is left behind only if a home has a piece or knows of damage, so that the cluster still reports the loss.
+    /// is left behind only if a home has a piece or knows of damage, so that the cluster still reports the loss. This
+    /// node's own repair must have failed, too, because a home of release 0.5.0 does not join the blocks of damaged pieces.
     fn do_remains_stay(&self, step: &ReplicaStep<'_>) -> bool {
         let knows_of_loss = |home: &Home| {
             let facts = step.membership().gossip.facts_of(home.node);
@@ -147,7 +148,7 @@ impl Offer {
         self.strays().all(|stray| {
             let (id, pieces) = (self.chunk.header.piece_id(stray.piece), step.chunks().pieces());
             (self.homes.iter()).any(|home| home.piece == stray.piece && Self::confirms(step, home, stray))
-                || pieces.is_damaged(id) && !pieces.is_doubted(id) && self.homes.iter().any(knows_of_loss)
+                || pieces.is_beyond_repair(id) && self.homes.iter().any(knows_of_loss)
         })
     }
 

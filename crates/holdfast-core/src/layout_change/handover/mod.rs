@@ -5,12 +5,14 @@
 //! belongs and who sends it. The sender first asks the receiver for a turn, so that many senders together keep to the
 //! receiver's throttle.
 //!
-//! `page.rs` reads the pages. Their coded chunks go to `bodies/piece_handover` first (rule E8).
+//! `page.rs` reads the pages. Their coded chunks go to `bodies/piece_handover` first (rule E8). `remains.rs`
+//! hands over what is left of damaged records.
 //!
 //! **Invariant**: a former home drops a row or chunk only when every present home has synced it. An only home has also
 //! read it (rule U2).
 
 mod page;
+mod remains;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -21,13 +23,14 @@ use crate::bodies::handover::{ChunkWalk, has_other_sender};
 use crate::bodies::piece_handover::PieceHandover;
 use crate::bodies::push::PushChunk;
 use crate::layout_change::handover::page::place_of;
+use crate::layout_change::handover::remains::{digest_of_remains, remains_of};
 use crate::layout_change::{LayoutLayer, LayoutStep};
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
 use crate::replica::rows::held::Held;
-use crate::replica::rows::moved::{PAGE_ROWS_MAX, load_for_moved_row};
+use crate::replica::rows::moved::{PAGE_ROWS_MAX, UNREADABLE, load_for_moved_row};
 use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
 use crate::types::erasure::PieceId;
@@ -37,7 +40,7 @@ use crate::types::invariant::DeletionCheck;
 use crate::types::place::bucket_of_row;
 use crate::types::planted::Planted;
 use crate::types::storage::{ChunkWriteError, ReadError, Space};
-use crate::wire::layout_message::{LayoutReply, LayoutRequest, MovedRows};
+use crate::wire::layout_message::{LayoutReply, LayoutRequest};
 use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::{ComparisonSubject, Message, OpId, RangeRows, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
@@ -72,6 +75,8 @@ struct Offer {
     bytes: u64,
     /// Each home, and whether it holds the offered row or chunk. `None` until the home has answered.
     homes: Vec<(NodeId, Option<bool>)>,
+    /// For a record that is unreadable here: whether a home has a record of the key, even a damaged one.
+    is_known_to_a_home: bool,
 }
 
 impl Offer {
@@ -106,17 +111,6 @@ fn drop_row(step: &mut LayoutStep<'_>, space: Space, key: &[u8]) -> bool {
     });
     step.permits_deletion(DeletionCheck::Handover, is_former_home, || key.to_vec())
         && step.replica_mut().drop_moved(space, key).is_ok()
-}
-
-/// What is intact of a damaged record and its bodies. It may be just what a home's own damaged copy lacks (rule U2).
-fn remains_of(step: &LayoutStep<'_>, key: &[u8]) -> Result<MovedRows, Refusal> {
-    let place = place_of(key).ok_or(Refusal::Malformed)?;
-    let copy = step.rows().read_remains(&place)?.ok_or(Refusal::Damaged)?;
-    Ok(MovedRows {
-        key_count: 1,
-        records: alloc::vec![(place, copy)],
-        multipart: Vec::new(),
-    })
 }
 
 #[derive(Clone, Copy)]
@@ -276,6 +270,9 @@ impl HandoverOp {
 
     fn send(&mut self, step: &mut LayoutStep<'_>, home: NodeId, at: usize) -> Progress {
         let (what, offer) = (self.what(), &mut self.offers[at]);
+        if what == ComparisonSubject::Rows(Space::Rows) && offer.digest == UNREADABLE {
+            return self.ask_for_record(step, home, at);
+        }
         if let ComparisonSubject::Rows(space) = what {
             let read = step.rows_mut().read_moved(space, &[(offer.key.clone(), offer.digest)]);
             self.sends_remains = space == Space::Rows && read == Err(Refusal::Damaged);
@@ -318,8 +315,13 @@ impl HandoverOp {
                 self.walk.left += 1;
             } else if let ComparisonSubject::Rows(space) = self.what() {
                 // A row that has changed since it was offered is not dropped. The next scan offers it again.
-                let is_unchanged = step.rows().digest_of_row(space, &offer.key) == Some(offer.digest);
-                if !is_unchanged || !offer.permits_drop(step) || !drop_row(step, space, &offer.key) {
+                let remains = || digest_of_remains(step, &offer.key).filter(|_| space == Space::Rows);
+                let is_unchanged = step.rows().digest_of_row(space, &offer.key).or_else(remains) == Some(offer.digest);
+                if !is_unchanged
+                    || offer.report_if_last_trace(step)
+                    || !offer.permits_drop(step)
+                    || !drop_row(step, space, &offer.key)
+                {
                     self.walk.left += 1;
                 }
             } else if !is_own && !offer.permits_drop(step) {
@@ -372,6 +374,9 @@ impl Operation<LayoutLayer> for HandoverOp {
 
     fn load(&self, step: &LayoutStep<'_>, event: &OperationEvent) -> Load {
         match (self.tasks.front(), self.what()) {
+            (Some(PageTask::Send(_, at)), ComparisonSubject::Rows(_)) if self.offers[*at].digest == UNREADABLE => {
+                Load::prefix(Space::Bodies, &self.offers[*at].key)
+            }
             _ if self.coded.is_some() || !matches!(event, OperationEvent::Timer) => Load::NONE,
             (None, _) => self
                 .walk
@@ -463,9 +468,19 @@ impl Operation<LayoutLayer> for HandoverOp {
                 },
             ) => {
                 let offers = self.offers.iter_mut().filter(|offer| offer.is_for(from));
-                offers.zip(lacks).for_each(|(offer, lacks)| offer.note(from, !lacks));
+                for (offer, lacks) in offers.zip(lacks) {
+                    offer.note(from, !lacks);
+                    offer.is_known_to_a_home |= !lacks;
+                }
                 self.next_task(step)
             }
+            (
+                Some(PageTask::Send(_, at)),
+                Message::LayoutReply {
+                    result: Ok(LayoutReply::Rows(theirs)),
+                    ..
+                },
+            ) => self.send_bodies(step, from, at, theirs),
             (
                 _,
                 Message::LayoutReply {

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use crate::bodies::hints::redirect_chunk_hint;
 use crate::bodies::piece_handover::{PieceHandover, Scope};
 use crate::layout_change::LayoutStep;
+use crate::layout_change::handover::remains::digest_of_remains;
 use crate::layout_change::handover::{HandoverOp, Offer, PageTask, WALK, drop_row};
 use crate::replica::buckets::BucketHomes;
 use crate::replica::chunks::keys::parse_chunk_key;
@@ -92,7 +93,13 @@ impl HandoverOp {
             let Some((partition, bucket)) = bucket_of_row(&key) else {
                 continue;
             };
-            if !is_hint && COMPARED_SPACES.contains(&space) && digest != UNREADABLE {
+            let offered = match digest {
+                _ if is_hint || !COMPARED_SPACES.contains(&space) => None,
+                UNREADABLE if space == Space::Rows => digest_of_remains(step, &key),
+                UNREADABLE => None,
+                digest => Some(digest),
+            };
+            if let Some(digest) = offered {
                 let homes = step
                     .buckets()
                     .known_n(bucket)
@@ -103,7 +110,7 @@ impl HandoverOp {
             let is_finished = if is_hint {
                 digest == UNREADABLE || Self::redirect_hint(step, space, &key).is_some()
             } else {
-                // Drops acceptor states, which the new homes have copied, and unreadable rows, which are useless.
+                // Drops acceptor states, which the new homes have copied, and unreadable rows that are useless.
                 step.buckets().known_n(bucket).is_some() && drop_row(step, space, &key)
             };
             if !is_finished {
@@ -167,6 +174,7 @@ impl HandoverOp {
             digest,
             bytes,
             homes: homes.collect(),
+            is_known_to_a_home: false,
         });
     }
 }

@@ -49,6 +49,8 @@ pub(crate) struct PieceWork {
     damaged: BTreeSet<(ChunkId, Piece)>,
     /// The pieces that had an I/O error but no checksum mismatch. A successful read of a whole piece clears its damage.
     doubted: BTreeSet<(ChunkId, Piece)>,
+    /// The damaged pieces of which a repair has found a block that no member can supply (rule U2).
+    beyond_repair: BTreeSet<(ChunkId, Piece)>,
     unmade: BTreeSet<(ChunkId, Piece)>,
     short: BTreeSet<ChunkId>,
 }
@@ -107,6 +109,16 @@ impl PieceWork {
         remember(&mut self.damaged, id)
     }
 
+    pub(crate) fn note_beyond_repair(&mut self, id: PieceId) {
+        if self.is_damaged(id) {
+            remember(&mut self.beyond_repair, id);
+        }
+    }
+
+    pub(crate) fn is_beyond_repair(&self, id: PieceId) -> bool {
+        self.is_damaged(id) && !self.is_doubted(id) && self.beyond_repair.contains(&(id.chunk, id.piece))
+    }
+
     pub(crate) fn is_doubted(&self, id: PieceId) -> bool {
         self.doubted.contains(&(id.chunk, id.piece))
     }
@@ -144,7 +156,12 @@ impl PieceWork {
         if piece.is_none() {
             self.forget_shortage(chunk);
         }
-        for set in [&mut self.damaged, &mut self.doubted, &mut self.unmade] {
+        for set in [
+            &mut self.damaged,
+            &mut self.doubted,
+            &mut self.beyond_repair,
+            &mut self.unmade,
+        ] {
             let of_chunk = set.range((chunk, Piece::Copy)..).take_while(|(of, _)| *of == chunk);
             let gone: Vec<_> = of_chunk
                 .filter(|(_, other)| piece.is_none_or(|piece| piece == *other))

@@ -11,8 +11,10 @@ use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{BucketId, Partition, SYSTEM_BUCKET};
 use crate::types::place::{Place, after_prefix, bucket_of_row};
+use crate::types::record::Record;
 use crate::types::storage::{Batch, ReadError, Space, Visit};
 use crate::wire::effect::{Effect, Notice};
+use crate::wire::format::record::{RowLocal, encode_row};
 use crate::wire::layout_message::MovedRows;
 use crate::wire::load::{KeyChange, KeyRows, Load, RowLoader};
 use crate::wire::message::{MultipartRow, RangeRows, RecordCopy, Refusal};
@@ -114,6 +116,13 @@ impl Rows<'_> {
         Some(compared_digest(space, &row))
     }
 
+    /// The digest under which a former home offers a damaged record: that of the index's copy, or else [`UNREADABLE`].
+    /// `None`: the version was removed, so nothing is lost with its record.
+    pub(crate) fn digest_of_damaged_record(&self, place: &Place) -> Option<Digest> {
+        let digest = |record| compared_digest(Space::Rows, &encode_row(RowLocal::default(), &record));
+        (self.indexed_record(place)).map_or(Some(UNREADABLE), |record| record.map(digest))
+    }
+
     /// Whether the last repair of this node's damaged copy has read all other homes of the present layout in vain.
     pub(crate) fn is_beyond_repair(&self, place: &Place) -> bool {
         self.state.beyond_repair.get(place) == Some(&self.layout().stamp())
@@ -140,12 +149,15 @@ impl Rows<'_> {
             match self.add_moved(space, key, &place, &mut moved) {
                 Ok(()) => {}
                 Err(ReadError::Corrupt) if self.moves_unrepaired(space, &place) => {
-                    if space == Space::Rows {
-                        moved
-                            .records
-                            .extend(self.read_remains(&place)?.map(|copy| (place.clone(), copy)));
+                    let remains = if space == Space::Rows {
+                        self.read_remains(&place)?
+                    } else {
+                        None
+                    };
+                    if !remains.as_ref().is_some_and(RecordCopy::has_all_bodies) {
+                        lost.push(place.object_key());
                     }
-                    lost.push(place.object_key());
+                    moved.records.extend(remains.map(|copy| (place, copy)));
                 }
                 Err(ReadError::Corrupt) if self.layout().gives_up() => {}
                 Err(error) => {
@@ -182,13 +194,23 @@ impl Rows<'_> {
         (self.buckets().known_n(place.bucket)).is_some_and(|n| old_homes(n).eq([self.me()]))
     }
 
-    /// A key's record with those of its body rows that are intact, or `None` if the record itself is damaged.
+    /// A key's record with those of its body rows that are intact, or `None` if the record itself is lost. A
+    /// damaged record of a version is taken from the index.
     pub(crate) fn read_remains(&self, place: &Place) -> Result<Option<RecordCopy>, ReadError> {
-        let record = match self.read_copy(place) {
-            Ok(Some(copy)) => copy.record,
+        let read = match self.read_copy(place) {
+            Err(ReadError::Corrupt) => self.indexed_record(place),
+            read => read.map(|copy| copy.map(|copy| copy.record)),
+        };
+        let record = match read {
+            Ok(Some(record)) => record,
             Ok(None) | Err(ReadError::Corrupt) => return Ok(None),
             Err(error) => return Err(error),
         };
+        self.with_intact_bodies(place, record).map(Some)
+    }
+
+    /// A record, which may be another member's, with the body rows that this disk can read for it.
+    pub(crate) fn with_intact_bodies(&self, place: &Place, record: Record) -> Result<RecordCopy, ReadError> {
         let mut bodies = Vec::new();
         for sibling in record.siblings() {
             match self.read_bodies_in(Space::Bodies, place, [sibling]) {
@@ -196,7 +218,7 @@ impl Rows<'_> {
                 read => bodies.extend(read?),
             }
         }
-        Ok(Some(RecordCopy { record, bodies }))
+        Ok(RecordCopy { record, bodies })
     }
 
     fn add_moved(&self, space: Space, key: &[u8], place: &Place, moved: &mut MovedRows) -> Result<(), ReadError> {

@@ -95,8 +95,8 @@ pub(super) fn load_for_layout_request(step: &ReplicaStep<'_>, from: NodeId, ask:
             wanted.rows.iter().map(of_row).collect()
         }
         LayoutRequest::Lacks(ComparisonSubject::Rows(space), offered) => {
-            let keys = offered.rows.iter().map(|(key, _)| key);
-            keys.map(|key| load_for_offered_row(step, *space, key)).collect()
+            let of_row = |(key, digest): &(Vec<u8>, Digest)| load_for_offered_row(step, *space, key, *digest);
+            offered.rows.iter().map(of_row).collect()
         }
         LayoutRequest::Lacks(ComparisonSubject::Chunks, offered) => {
             let chunks = offered.rows.iter().filter_map(|(key, _)| parse_chunk_key(key));

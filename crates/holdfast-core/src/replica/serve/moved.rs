@@ -5,7 +5,7 @@
 
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::copies::MissingBody;
-use crate::replica::rows::moved::load_for_moved_row;
+use crate::replica::rows::moved::{UNREADABLE, load_for_moved_row};
 use crate::replica::step::Step;
 use crate::types::damage::DAMAGED_KEY;
 use crate::types::fingerprint::Digest;
@@ -19,31 +19,35 @@ use crate::wire::message::{RecordCopy, Refusal};
 use crate::wire::request::WantedBodies;
 
 /// The key of an offered row whose bodies this node must read before it confirms the row. Other homes would repair
-/// unnoticed damage, so it reads only if there are none, or if it knows that this disk has damage (rule R5).
-fn key_to_verify(step: &ReplicaStep<'_>, space: Space, key: &[u8]) -> Option<Place> {
+/// unnoticed damage, so it reads only if there are none, or if it knows that this disk has damage (rule R5), or
+/// if the offered record is unreadable.
+fn key_to_verify(step: &ReplicaStep<'_>, space: Space, key: &[u8], digest: Digest) -> Option<Place> {
     let (place, _) =
         Place::parse(key).filter(|_| space == Space::Rows && !step.is_planted(Planted::ConfirmedUnread))?;
     let is_only_home = (step.buckets().known_n(place.bucket)).is_none_or(|n| step.layout().homes_count(n) == 1);
-    (is_only_home || step.io().storage.get(Space::Meta, DAMAGED_KEY) != Ok(None)).then_some(place)
+    (is_only_home || digest == UNREADABLE || step.io().storage.get(Space::Meta, DAMAGED_KEY) != Ok(None))
+        .then_some(place)
 }
 
 /// The rows that must be loaded before [`lacks_row`] runs.
-pub(super) fn load_for_offered_row(step: &ReplicaStep<'_>, space: Space, key: &[u8]) -> Load {
-    match key_to_verify(step, space, key) {
+pub(super) fn load_for_offered_row(step: &ReplicaStep<'_>, space: Space, key: &[u8], digest: Digest) -> Load {
+    match key_to_verify(step, space, key, digest) {
         Some(_) => load_for_moved_row(space, key, KeyRows::read(WantedBodies::All)),
         None => Load::row(space, key),
     }
 }
 
-/// Whether a former home must send a row before it drops it.
+/// Whether a former home must send a row before it drops it. Of an unreadable record it has only bodies to give. Those
+/// are of no use if this node's copy is whole, or its record is damaged, too.
 pub(super) fn lacks_row(step: &mut ReplicaStep<'_>, space: Space, key: &[u8], digest: Digest) -> bool {
-    if let Some(place) = key_to_verify(step, space, key)
+    if let Some(place) = key_to_verify(step, space, key, digest)
         && step.rows().read_whole(&place).is_err()
     {
+        let is_lost_on_both = digest == UNREADABLE && matches!(step.rows().read_copy(&place), Err(ReadError::Corrupt));
         step.io_mut().follow_ups.read_repairs.push(place);
-        return true;
+        return !is_lost_on_both;
     }
-    step.rows().digest_of_row(space, key) != Some(digest)
+    (step.rows().digest_of_row(space, key)).is_none_or(|own| own != digest && digest != UNREADABLE)
 }
 
 /// Merges the rows that an old home has sent. It tries all records before it fails, so that their repairs run together.

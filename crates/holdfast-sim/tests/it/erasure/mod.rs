@@ -16,5 +16,6 @@ mod rebuild_speed;
 mod refill_waits;
 mod repairs;
 mod rollbacks;
+mod scattered_rot;
 mod surveys;
 mod writes;

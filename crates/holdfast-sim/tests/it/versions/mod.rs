@@ -6,6 +6,6 @@ mod forgetting;
 mod listings;
 mod locks;
 mod order;
-mod requests;
+pub(crate) mod requests;
 mod rounds;
 mod short_pages;

@@ -77,7 +77,7 @@ pub(super) fn marker() -> Put {
     write(PutValue::Deletion)
 }
 
-pub(super) fn removal(version: VersionId) -> Put {
+pub(crate) fn removal(version: VersionId) -> Put {
     write(PutValue::Removal {
         version,
         bypasses_governance: false,

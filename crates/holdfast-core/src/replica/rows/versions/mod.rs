@@ -37,6 +37,9 @@ const NEWEST: u8 = 1;
 const ORDER: u8 = 2;
 const PART_NAMES: u8 = 3;
 
+/// The index names this part for a version whose manifest this node has never read, and which may name any (rule U2).
+const UNKNOWN_PARTS: PartId = PartId(u128::MAX);
+
 fn order_key(place: &Place, VersionRank { dot, version }: VersionRank) -> Vec<u8> {
     let mut key = place.tagged_key(ORDER);
     for number in [dot.tick.0, dot.actor.0, dot.life.0] {
@@ -248,7 +251,8 @@ impl Rows<'_> {
         })
     }
 
-    /// Returns those of `parts` that any version of the key references (rule V5). `None`: the index is unreadable.
+    /// Returns those of `parts` that any version of the key references (rule V5). `None`: the index is unreadable,
+    /// or lacks the parts of a version.
     pub(in crate::replica) fn named_by_versions(&self, place: &Place, parts: &[PartId]) -> Option<Vec<PartId>> {
         if self.is_planted(Planted::VersionPartsUnnamed) {
             return Some(Vec::new());
@@ -262,7 +266,7 @@ fn named_parts(source: &mut impl RowSource, place: &Place, parts: &[PartId]) -> 
         return Some(Vec::new());
     }
     let mut is_readable = true;
-    let is_named = |part: &PartId| {
+    let mut is_named = |part: &PartId| {
         let (from, mut is_named) = (part_prefix(place, *part), false);
         let scanned = source.scan(Space::Versions, &from, &after_prefix(from.clone()), &mut |_, _| {
             is_named = true;
@@ -271,8 +275,9 @@ fn named_parts(source: &mut impl RowSource, place: &Place, parts: &[PartId]) -> 
         is_readable &= scanned.is_ok();
         is_named
     };
-    let named = parts.iter().copied().filter(is_named).collect();
-    is_readable.then_some(named)
+    let named: Vec<PartId> = parts.iter().copied().filter(&mut is_named).collect();
+    let is_complete = named.len() == parts.len() || !is_named(&UNKNOWN_PARTS);
+    (is_readable && is_complete).then_some(named)
 }
 
 /// Loads what [`Rows::highest_dot`] and [`Rows::index_version`] read, for a home and for a stand-in.

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use crate::replica::rows::Rows;
 use crate::replica::rows::held::{Held, RowSource};
 use crate::replica::rows::versions::{
-    IndexChange, NEWEST, ORDER, PART_NAMES, decode_newest, encode_newest, order_key, part_key, parts_of, read_newest,
+    IndexChange, NEWEST, ORDER, PART_NAMES, UNKNOWN_PARTS, decode_newest, encode_newest, order_key, part_key, parts_of,
+    read_newest,
 };
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
@@ -109,8 +110,12 @@ pub(in crate::replica) fn corrections(
             }
             // The record or its manifest is unreadable, so we keep the part references that the index already has.
             _ => {
-                let own = names.keys().filter(|key| key.ends_with(&version.0.to_be_bytes()));
-                derived.extend(own.map(|key| (key.clone(), Some(Bytes::new()))));
+                let is_own = |key: &&Vec<u8>| key.ends_with(&version.0.to_be_bytes());
+                let mut own = Vec::from_iter(names.keys().filter(is_own).cloned());
+                if own.is_empty() && record.is_some() {
+                    own.push(part_key(&place, UNKNOWN_PARTS));
+                }
+                derived.extend(own.into_iter().map(|key| (key, Some(Bytes::new()))));
             }
         }
         let Some(record) = record else { continue };
@@ -173,6 +178,20 @@ impl Rows<'_> {
         if let Ok(batch) = corrections(self.io().storage(), held, place, None) {
             self.disk_mut().write_changes(batch);
         }
+    }
+
+    /// The index's copy of a version's record. `None`: the version was removed. The null version has no copy.
+    pub(in crate::replica) fn indexed_record(&self, place: &Place) -> Result<Option<Record>, ReadError> {
+        if place.version.is_null() {
+            return Err(ReadError::Corrupt);
+        }
+        let order = rows_with_prefix(self.io().storage(), Space::Versions, &place.tagged_key(ORDER))?;
+        let suffix = (!place.version.0).to_be_bytes();
+        let Some((_, row)) = order.iter().find(|(key, _)| key.ends_with(&suffix)) else {
+            return Ok(None);
+        };
+        let record = row.as_ref().and_then(|row| decode_ranked(row).ok());
+        Ok(Some(record.ok_or(ReadError::Corrupt)?.decode()))
     }
 
     /// Checks the version index against a record that the scrub has read, and rebuilds the key's index if it is wrong.
