@@ -6,6 +6,8 @@
 //!
 //! **Weak**: nobody can tell a lost machine from one that is switched off, so the operator must know.
 
+use std::collections::BTreeSet;
+
 use holdfast_client::types::advice::Advice;
 use holdfast_client::types::layout::{ChangeRequest, MemberReplacement};
 use holdfast_core::layout::MemberRole;
@@ -117,6 +119,10 @@ impl Outage<'_> {
                 self.last_resort(&[])
             };
             return NextStep::proposed(advice, plan);
+        }
+        // No refill ends or gets stuck before a majority has confirmed its disk (rule S1), so waiting would not help.
+        if health.lacks_registry() && !health.is_majority(&health.ids_up(|_| true)) {
+            return NextStep::manual(health.rescue_of_registry(self.revival()).caution(ERASE_NOTHING));
         }
         let (has_majority, gives_up) = (health.has_majority(), self.may_lose_writes());
         if (gives_up || !has_majority) && health.members_up().any(|member| health.is_refilling(member)) {
@@ -232,7 +238,7 @@ impl Outage<'_> {
     /// Chooses the next step without a majority. No new member can join then, so the dead ones are removed first.
     fn without_majority(&self, gives_up: bool) -> NextStep {
         if self.leaves_witness_alone(&[]) {
-            let advice = (self.revival_or_copies()).otherwise([Step::RestoreCluster, Step::SalvageOldDisk]);
+            let advice = (self.revival_or_copies()).otherwise([Step::RestoreCluster]);
             return NextStep::manual(advice.caution(WITNESS_ALONE).caution(ERASE_NOTHING));
         }
         let health = self.health;
@@ -448,8 +454,11 @@ impl ClusterHealth<'_> {
     }
 
     pub(super) fn has_majority(&self) -> bool {
-        let able = self.ids_up(|member| !self.is_refilling(member));
-        self.layout.voters().filter(|voter| able.contains(voter)).count() >= majority(self.layout.voters().count())
+        self.is_majority(&self.ids_up(|member| !self.is_refilling(member)))
+    }
+
+    fn is_majority(&self, members: &BTreeSet<NodeId>) -> bool {
+        self.layout.voters().filter(|voter| members.contains(voter)).count() >= majority(self.layout.voters().count())
     }
 
     pub(super) fn names_of(&self, members: &[&MemberStatus]) -> String {

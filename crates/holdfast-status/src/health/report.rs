@@ -53,7 +53,7 @@ pub(crate) struct MemberReport {
     /// Whether the member's refill waits for members that are down or refilling too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_refill_stuck: bool,
-    /// Whether a member whose refill is stuck has no registry to go on with (rule U4). Release 0.5.0 does not send it.
+    /// Whether a refilling member has no registry to go on with (rule U4). Release 0.5.0 does not send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) lacks_registry: Option<bool>,
     /// The directory of the member's set-aside rows, while it is rolled back or they are unsalvaged.

@@ -91,6 +91,11 @@ impl ClusterHealth<'_> {
 
     /// Adds the ways out for a cluster without a sound registry, whose rows never return from an old copy (rule R4).
     pub(super) fn without_registry(&self, earlier: Advice) -> Advice {
+        (self.rescue_of_registry(earlier).otherwise([Step::GiveUpRegistry])).caution(ERASE_NOTHING)
+    }
+
+    /// Adds those of these ways that need no majority.
+    pub(super) fn rescue_of_registry(&self, earlier: Advice) -> Advice {
         let rolled_back = Vec::from_iter(self.members_up().filter(|member| self.is_rolled_back(member)));
         let rescue = if rolled_back.is_empty() {
             vec![Step::PutNewerDataBack(names(&Vec::from_iter(self.members_up())))]
@@ -99,9 +104,6 @@ impl ClusterHealth<'_> {
             let steps = [Step::StopAll].into_iter().chain(machines.map(Step::SalvageAsLastCopy));
             steps.chain([Step::StartAll]).collect()
         };
-        (earlier.otherwise(rescue))
-            .otherwise([Step::RestoreCluster])
-            .otherwise([Step::GiveUpRegistry])
-            .caution(ERASE_NOTHING)
+        earlier.otherwise(rescue).otherwise([Step::RestoreCluster])
     }
 }

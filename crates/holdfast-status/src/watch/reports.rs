@@ -315,6 +315,7 @@ impl WatchState {
             .map(|running| running.refill_status())
             .unwrap_or_default();
         let waits = node.running().map(|running| running.refill_waits()).unwrap_or_default();
+        let is_refilling = refill.is_stuck || own.is_some_and(|own| view.trust_of(own) == Some(Trust::Filling));
         let set_aside = node.running().and_then(NodeRuntime::set_aside_rows);
         let set_aside = set_aside.filter(|rows| rows.is_unsalvaged || refill.is_rolled_back);
         clear_recorded_backups(&self.backend);
@@ -335,7 +336,7 @@ impl WatchState {
             is_rolled_back: refill.is_rolled_back,
             is_last_copy: refill.is_last_copy,
             is_refill_stuck: refill.is_stuck,
-            lacks_registry: refill.is_stuck.then_some(refill.lacks_registry),
+            lacks_registry: is_refilling.then_some(refill.lacks_registry),
             // A member that still refills marks its rows early, but they cannot be salvaged yet.
             is_unsalvaged: set_aside.is_some() && !refill.is_rolled_back,
             old_copy: set_aside.map(|rows| rows.path.to_string_lossy().into_owned()),

@@ -184,6 +184,19 @@ fn refills_are_given_up_only_when_all_are_stuck() {
     story.proposes(Some(EndRefill), "`holdfast recover --give-up`");
 }
 
+/// The only running member had damaged records. The status advised waiting for a refill that needed the dead ones.
+#[test]
+fn nobody_waits_for_a_refill_that_no_majority_can_confirm() {
+    let mut story = Story::of(3).with_photos().down(2, 60).down(3, 60);
+    story.member(1).facts.insert(facts()).trust = Trust::Filling;
+    let report = story.report(1);
+    (report.is_rolled_back, report.lacks_registry) = (true, Some(true));
+    story.proposes(None, "--as-last-copy");
+    assert!(story.diagnosis().advice.steps().all(|step| step.kind != "wait"));
+    story.report(1).lacks_registry = Some(false);
+    story.proposes(None, "wait until the refill has ended");
+}
+
 #[test]
 fn spares_are_added_only_while_copies_lack_a_home() {
     let mut story = Story::of(4).with_photos();
