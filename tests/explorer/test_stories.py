@@ -16,6 +16,13 @@ STORIES = [
     pytest.param("three-nodes 25: rot-body c; lose a b", marks=SOAK),
     # Giving up dropped what two restored members had acknowledged, and nothing named the rows that still had it.
     pytest.param("three-nodes 189: snapshot a b; stop c; restore a b", marks=SOAK),
+    # The drain to two nodes dropped the only intact copy of large objects.
+    pytest.param("three-nodes 109: rot-piece b c; drain a", marks=SOAK),
+    # A read kept failing beside an intact copy, because it started no repair.
+    pytest.param("three-nodes 60: rot-body b; drain a", marks=SOAK),
+    # The status advised waiting for a refill that could never end.
+    pytest.param("witness 22: rot-body a b; wipe w", marks=SOAK),
+    pytest.param("witness 116: snapshot a b w; swap b w; flip-journal a", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.
     "one-node 3: zero-journal a; interrupt 1 30",
 ]

@@ -126,14 +126,14 @@ impl ChunkWalk {
 impl<'a> ChunkPage<'a> {
     fn add(&mut self, step: &ReplicaStep<'a>, chunk: StoredChunk) {
         let placement = Placement::of_header(step.buckets(), &chunk.header);
-        // A chunk's only home must verify its copy on disk first (rule E6). `PieceHandover` can wait for that read.
+        // One of too few homes must verify its copy on disk first (rule E6). `PieceHandover` can wait for that read.
         let verifies = |home: NodeId| {
             home != step.me() && !step.layout().is_joint() && step.membership().is_known_to_have(home, LEVEL_OF_0_5)
         };
         // A former home cannot send a damaged copy. `PieceHandover` has the homes search for another one (rule U2).
         let is_damaged = (step.chunks().pieces()).is_damaged(PieceId::of_copy(chunk.header.partition, chunk.header.id));
         let needs_homes = |placement: Placement<'_>| {
-            placement.only_home().is_some_and(verifies) || is_damaged && placement.homes().all(verifies)
+            placement.verifying_home().is_some_and(verifies) || is_damaged && placement.homes().all(verifies)
         };
         if placement.is_none_or(|placement| is_plain_copy(placement, &chunk) && !needs_homes(placement)) {
             self.chunks.push(HeldChunk {

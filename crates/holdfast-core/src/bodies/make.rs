@@ -46,10 +46,10 @@ fn is_own(step: &ReplicaStep<'_>, wanted: &WantedPiece) -> bool {
     placement.and_then(|placement| placement.piece_of(step.me())) == Some(wanted.id.piece)
 }
 
-/// Whether this node is the only home of the chunk, so that no other home could repair damage that is still unnoticed.
-fn is_only_home(step: &ReplicaStep<'_>, wanted: &WantedPiece) -> bool {
+/// Whether this node reads its copy before it confirms it, because too few homes could repair unnoticed damage.
+fn is_verifying_home(step: &ReplicaStep<'_>, wanted: &WantedPiece) -> bool {
     let placement = Placement::in_bucket(step.buckets(), wanted.id.partition, wanted.bucket, wanted.chunk_length);
-    placement.and_then(Placement::only_home) == Some(step.me())
+    placement.and_then(Placement::verifying_home) == Some(step.me())
 }
 
 /// The digest of a piece that is synced, is not being removed, and is not known to be damaged.
@@ -70,11 +70,11 @@ fn safe_digest(step: &ReplicaStep<'_>, id: PieceId) -> Option<ChecksumsDigest> {
     stored.digest_of(id.piece).or(any.map(|any| any.digest))
 }
 
-/// The digest of a piece if this node can confirm it: it belongs here, is synced, and is intact (rule E6). An only
+/// The digest of a piece if this node can confirm it: it belongs here, is synced, and is intact (rule E6). A verifying
 /// home confirms nothing to others here, so that they ask it to make its copy, which it then reads.
 pub(super) fn confirm(step: &ReplicaStep<'_>, asker: NodeId, wanted: &WantedPiece) -> Option<ChecksumsDigest> {
     let may_confirm = is_own(step, wanted) || step.is_planted(Planted::CodeOutsideLayout);
-    let must_verify = asker != step.me() && is_only_home(step, wanted);
+    let must_verify = asker != step.me() && is_verifying_home(step, wanted);
     safe_digest(step, wanted.id).filter(|_| may_confirm && !must_verify && !step.disk().abstains())
 }
 
@@ -107,7 +107,7 @@ pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), want
     };
     let has_room = step.chunks().pieces().making.has_room(lane);
     let own_digest = safe_digest(step, id);
-    let must_verify = asker.0 != step.me() && is_only_home(step, &wanted);
+    let must_verify = asker.0 != step.me() && is_verifying_home(step, &wanted);
     let outcome = if is_named && !is_own(step, &wanted) {
         MakeOutcome::Refused(Refusal::NotHome)
     } else if step.chunks_mut().pieces_mut().making.join(id, asker) {

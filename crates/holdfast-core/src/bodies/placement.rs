@@ -134,10 +134,10 @@ impl<'a> Placement<'a> {
         self.pieces().filter_map(|(_, home)| home)
     }
 
-    /// The home of a chunk that has a single copy and no code.
-    pub(super) fn only_home(self) -> Option<NodeId> {
-        let mut homes = self.homes();
-        homes.next().filter(|_| self.code.is_none() && homes.next().is_none())
+    /// The home that reads its copy before another member drops one, if the chunk has no code and too few homes (rule U2).
+    pub(super) fn verifying_home(self) -> Option<NodeId> {
+        let is_scarce = self.code.is_none() && self.layout.are_homes_scarce(self.homes().count());
+        self.homes().next().filter(|_| is_scarce)
     }
 
     /// Whether a member should hold a piece.

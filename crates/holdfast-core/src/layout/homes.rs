@@ -226,12 +226,20 @@ impl Layout {
         new.contains(&node) && (!old.contains(&node) || new.len() < old.len())
     }
 
-    /// Whether this change leaves a node that has a copy of a partition as its only home, while another old home gives up
-    /// its copy (rule U2). A removed member drops nothing, and could mend nothing. Every member has a copy of the registry.
-    pub(crate) fn leaves_only_copy_on(&self, node: NodeId, partition: Partition, n: Copies) -> bool {
-        let old = self.old_list(partition, n);
-        let drops_copy = |home: &NodeId| *home != node && self.role(*home) != Some(MemberRole::Gone);
-        self.new_homes(partition, n) == [node] && (n.n == N_ALL || old.contains(&node)) && old.iter().any(drops_copy)
+    /// Whether so many homes are too few to rely on copies that nobody has read (rule U2). That holds for one home, and in
+    /// a cluster of two members, which can lose neither.
+    pub(crate) fn are_homes_scarce(&self, count: usize) -> bool {
+        count == 1 || self.serving().nth(2).is_none()
+    }
+
+    /// Whether a node must read its copy of a partition, because it is the first of the few homes that stay while another
+    /// gives up its copy (rule U2). A removed member drops nothing, and could mend nothing. Every member has a copy of the
+    /// registry.
+    pub(crate) fn leaves_last_copy_on(&self, node: NodeId, partition: Partition, n: Copies) -> bool {
+        let (old, new) = (self.old_list(partition, n), self.new_homes(partition, n));
+        let drops_copy = |home: &NodeId| !new.contains(home) && self.role(*home) != Some(MemberRole::Gone);
+        let has_copy = |home: &&NodeId| n.n == N_ALL || old.contains(home);
+        self.are_homes_scarce(new.len()) && new.iter().find(has_copy) == Some(&node) && old.iter().any(drops_copy)
     }
 
     /// How many old homes a new home must copy from, so that they intersect every majority.

@@ -38,7 +38,7 @@ const RETRY_MS: u64 = 50;
 /// Returns the filter of the scan, by partition and bucket. The keys of an unknown bucket cannot be repaired, and are
 /// left to the handover.
 fn stays_only_here(homes: BucketHomes, me: NodeId) -> impl Fn(Partition, BucketId) -> bool {
-    move |partition, id| (homes.known_n(id)).is_some_and(|n| homes.layout.leaves_only_copy_on(me, partition, n))
+    move |partition, id| (homes.known_n(id)).is_some_and(|n| homes.layout.leaves_last_copy_on(me, partition, n))
 }
 
 pub(super) struct ReadOwnCopiesOp {

@@ -245,17 +245,17 @@ impl Layouts<'_> {
         }
     }
 
-    /// Whether this node is to become the only home of some keys, and has not read its copies of them yet (rule U2).
+    /// Whether this node is to keep the last copies of some keys, and has not read them yet (rule U2).
     pub(crate) fn must_read_own_copies(&self) -> bool {
         let layout = self.layout();
         if !layout.is_joint() || self.state.has_read_own_copies || self.is_planted(Planted::ConfirmedUnread) {
             return false;
         }
-        let mut single = (self.buckets().copies_to_fill()).filter(|n| layout.homes_count(*n) == 1);
-        single.any(|n| {
+        let mut scarce = (self.buckets().copies_to_fill()).filter(|n| layout.are_homes_scarce(layout.homes_count(*n)));
+        scarce.any(|n| {
             layout
                 .partitions()
-                .any(|at| layout.leaves_only_copy_on(self.me(), at, n))
+                .any(|at| layout.leaves_last_copy_on(self.me(), at, n))
         })
     }
 

@@ -516,3 +516,22 @@ fn a_leaving_member_hands_over_the_body_of_its_rotten_record() {
     drain_to_one(&mut cluster);
     assert!(are_readable(&mut cluster, 0, &NAMES));
 }
+
+/// A drain from three nodes to two dropped the only intact copies of objects that had rotted on both others.
+#[test]
+fn a_drain_to_two_nodes_mends_what_has_rotted_on_both() {
+    let mut cluster = filled(3, 0, None);
+    write_large(&mut cluster, BUCKET);
+    cluster.pass_ms(5_000);
+    for at in 0..2 {
+        rot(&mut cluster, at, Space::Bodies, is_k0);
+        let store = &mut cluster.nodes[at].1;
+        let copy = store.pieces().map(|piece| piece.id()).next();
+        assert!(store.corrupt_piece(copy.expect("every node has a copy")));
+    }
+    change(&mut cluster, &[Drain(node_at(2))]);
+    assert_eq!(members(&cluster, 0), [0, 1]);
+    assert!(are_readable(&mut cluster, 0, &NAMES));
+    let is_intact = |at: usize| cluster.nodes[at].1.pieces().any(|piece| !piece.is_damaged);
+    assert!(is_intact(0) || is_intact(1));
+}

@@ -19,14 +19,15 @@ use crate::wire::message::{RecordCopy, Refusal};
 use crate::wire::request::WantedBodies;
 
 /// The key of an offered row whose bodies this node must read before it confirms the row. Other homes would repair
-/// unnoticed damage, so it reads only if there are none, or if it knows that this disk has damage (rule R5), or
+/// unnoticed damage, so it reads only if they are too few, or if it knows that this disk has damage (rule R5), or
 /// if the offered record is unreadable.
 fn key_to_verify(step: &ReplicaStep<'_>, space: Space, key: &[u8], digest: Digest) -> Option<Place> {
     let (place, _) =
         Place::parse(key).filter(|_| space == Space::Rows && !step.is_planted(Planted::ConfirmedUnread))?;
-    let is_only_home = (step.buckets().known_n(place.bucket)).is_none_or(|n| step.layout().homes_count(n) == 1);
-    (is_only_home || digest == UNREADABLE || step.io().storage.get(Space::Meta, DAMAGED_KEY) != Ok(None))
-        .then_some(place)
+    let layout = step.layout();
+    let is_scarce =
+        (step.buckets().known_n(place.bucket)).is_none_or(|n| layout.are_homes_scarce(layout.homes_count(n)));
+    (is_scarce || digest == UNREADABLE || step.io().storage.get(Space::Meta, DAMAGED_KEY) != Ok(None)).then_some(place)
 }
 
 /// The rows that must be loaded before [`lacks_row`] runs.
