@@ -37,9 +37,7 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
     let settings_version = envelope.header.settings_version;
     let is_salvage = envelope.header.request == SALVAGE_READ;
     let is_past_damage = envelope.header.request == PAST_DAMAGE;
-    // A spare need not know the bucket's object lock settings, because its copy counts for no quorum.
-    let is_before_lock =
-        envelope.header.request == LOCK_READ && step.layout().role(step.me()) != Some(MemberRole::Spare);
+    let is_before_lock = envelope.header.request == LOCK_READ && must_know_lock(step);
     match envelope.message {
         Message::Announce { op, said } => step.disk_mut().serve_announce(from, op, &said),
         Message::Write(write) if is_past_damage => serve_mend(step, from, &write, settings_version),
@@ -133,6 +131,11 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
         // Other messages never arrive here, because the node passes them to higher layers.
         _ => {}
     }
+}
+
+/// A spare need not know a bucket's object lock settings, because its copy counts for no quorum.
+fn must_know_lock(step: &ReplicaStep<'_>) -> bool {
+    step.layout().role(step.me()) != Some(MemberRole::Spare)
 }
 
 /// Has a home repair a copy that a read has found damaged. Only that home can replace it (rule D2).
