@@ -91,7 +91,7 @@ def test_objects_that_are_older_than_all_snapshots_survive(new_machine, work, ol
     diagnosis = machine.wait_for(lambda: machine.status()["diagnosis"], lambda found: found and found["kind"] == "unsalvaged")
     [[salvage]] = (way["steps"] for way in diagnosis["next"]["ways"])
     assert sorted(salvage["paths"]) == [str(path / "store/old-copy-1") for path in paths[:old_count]]
-    machine.holdfast(*salvage["command"][1:], "--yes")
+    machine.holdfast(*salvage["command"][1:], "--yes", "--free-left-out")
     machine.wait_for(machine.findings, lambda findings: "unsalvaged" not in findings)
 
     s3 = machine.s3()

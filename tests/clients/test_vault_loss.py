@@ -236,6 +236,25 @@ def test_giving_up_quotes_vault(vault, new_site, kind, words):
 
 
 @soak
+def test_the_advice_to_give_up_works_while_a_node_is_down(vault, new_site):
+    """The status advised `secret give-up master-key`, which was refused because a node was down."""
+    site = new_site(nodes=3, settings=as_lines(quick(vault)))
+    fill(site)
+    site.kill(2)
+    site.wait_until_deaths_are_noticed()
+    vault.delete_transit_key()
+    vault.call("POST", "transit/keys/holdfast")
+
+    def advice():
+        findings = site.rest("GET", "/v1/cluster")["findings"]
+        return "".join(one["what_to_do"] for one in findings if one["kind"] == "master_key_forgotten")
+
+    first, *_, last = wait_for_status(advice, lambda text: "give-up" in text).split("Otherwise")
+    site.holdfast(*re.search(r"`holdfast (secret give-up.*?)`", last)[1].split(), "--yes")
+    assert "bring back the nodes that are down" in first.lower()
+
+
+@soak
 def test_the_check_of_a_node_that_has_missed_a_rotation_only_warns(vault, new_site):
     """`--check` asked for a valid token, although only its own copy of the wrapped keys was outdated."""
     settings = vault.settings()

@@ -170,7 +170,7 @@ def test_the_writes_of_a_restored_majority_return_from_its_old_rows(new_machine,
     assert str(copies[0]) in nodes.await_advice("`holdfast salvage")["action"]
 
     nodes.a.s3().create_bucket(Bucket="made-by-two")
-    assert nodes.run("salvage", copies[0], "--yes")[0] == 0
+    assert nodes.run("salvage", copies[0], "--yes", "--free-left-out")[0] == 0
     assert nodes.keys("made-by-two") == {"large-inside"} and contents(copies[0]) == before
     assert str(copies[0]) not in nodes.a.holdfast("cluster", "status", check=False).stdout
     assert nodes.run("salvage", copies[1])[0] == 6, "the data of what is left out are freed only with consent"
@@ -182,17 +182,41 @@ def test_the_writes_of_a_restored_majority_return_from_its_old_rows(new_machine,
     assert nodes.keys("photos") >= FORKED
 
 
-def test_what_is_left_out_can_be_copied_out_as_the_manual_says(new_machine, work):
+def test_only_a_consent_of_its_own_frees_what_is_left_out(new_machine, work):
+    """The advised `--yes` ended the wait without a word, and so did a drain. The sweep then deleted what was left out."""
     nodes = Nodes(new_machine, work)
+    fork(nodes)
+    nodes.give_up()
+    nodes.a.s3().create_bucket(Bucket="made-by-two")
+    nodes.a.wait_for(nodes.a.findings, lambda findings: "refilling" not in findings)
+    copies = {host: str(nodes.data(host) / "store/old-copy-1") for host in "ab"}
+    for host, copy in copies.items():
+        code, lines = nodes.run("salvage", copy, "--yes")
+        assert code == 6 and "removed-by-all/large-orphan" in found(lines, "withheld")
+        *_, summary, failure = lines
+        assert summary["next"] == failure["next"]
+        [copy_out], [free] = (way["steps"] for way in failure["next"]["ways"])
+        assert (copy_out["kind"], free["kind"]) == ("copy_out", "free_left_out") and "deletes their data" in free["text"]
+
+        code, [refusal] = nodes.run("cluster", "drain", host, "--yes")
+        assert code == 1 and f"`holdfast salvage {copy}` on {host}" in refusal["error"]
+        assert nodes.run(*free["command"][1:])[0] == 0
+        assert nodes.run("cluster", "drain", host, "--dry-run")[0] == 0
+    nodes.await_green()
+
+
+@pytest.mark.parametrize("has_device", [False, True])
+def test_what_is_left_out_can_be_copied_out_as_the_manual_says(new_machine, work, has_device):
+    nodes = Nodes(new_machine, work, has_device)
     fork(nodes)
     nodes.give_up()
     # The pieces of the bucket that only the old rows know have no home, and kept the refill of pieces from ending.
     nodes.a.wait_for(nodes.a.findings, lambda findings: "refilling" not in findings)
     nodes.stop("abc")
     for host in "ab":
-        store = nodes.data(host) / "store"
-        (store / "rows").rename(work / f"{host}-rows")
-        (store / "old-copy-1/rows").rename(store / "rows")
+        (old_copy,) = (work / host).rglob("old-copy-1")
+        (old_copy.parent / "rows").rename(work / f"{host}-rows")
+        (old_copy / "rows").rename(old_copy.parent / "rows")
         assert nodes.run("salvage", nodes.data(host), "--as-last-copy", "--yes")[0] in (0, 6)
     nodes.launch("ab")
     nodes.give_up()

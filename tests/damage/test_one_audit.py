@@ -112,6 +112,14 @@ def test_a_salvage_mends_small_bodies_and_clears_the_status(new_machine, work, i
     machine.wait_for(lambda: machine.holdfast("cluster", "status", check=False).returncode, lambda code: code == 0)
     [erase] = steps(salvage(machine, *old_disks)[1], "erase")
     assert erase["paths"] == list(map(str, old_disks))
+    # A link to itself keeps an old copy from being listed, or from being opened. Its disk was called erasable all the same.
+    for name in ("rows", "rows/keyspaces"):
+        loop = old_disks[0] / "store/old-copy-9" / name
+        loop.parent.mkdir(parents=True)
+        loop.symlink_to(loop)
+        code, summary, _ = salvage(machine, *old_disks)
+        assert code == 0 and not steps(summary, "erase") and "read only in part" in str(summary["next"]), name
+        shutil.rmtree(old_disks[0] / "store/old-copy-9")
     assert repair(machine)[1]["next"]["ways"] == []
     machine.holdfast("rb", "--all-versions", "hf://versioned", "--yes")
     assert not steps(salvage(machine, *old_disks)[1], "erase"), "only the old disks have that bucket now"

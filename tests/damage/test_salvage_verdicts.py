@@ -136,6 +136,25 @@ def test_the_copy_of_a_running_node_is_an_old_disk(node, work, is_copy_damaged):
 
 
 @pytest.mark.soak
+def test_an_endpoint_that_rejects_the_token_stops_the_mend(node, work):
+    """Such an endpoint counted as silent, so the damaged copy of the running node was mended in place."""
+    with node.losing_writes() as lose:
+        node.send("PUT", "/photos/small", b"small")
+    node.machine.stop()
+    copy = work / "copy"
+    files.copy_tree(node.data, work / "sound")
+    lose()
+    node.data.rename(copy)
+    (work / "sound").rename(node.data)
+    node.start()
+    before, outdated = contents(copy), ("--admin-token", "a-token-that-was-replaced")
+    code, refusal = node.salvage(copy, *outdated)
+    assert code == 5 and "may be a copy" in refusal["error"] and contents(copy) == before
+    [overrule] = steps_of(refusal, 1)
+    assert node.salvage(*overrule["command"][2:], *outdated)[0] == 6 and (copy / "store/old-copy-1").exists()
+
+
+@pytest.mark.soak
 def test_a_rule_that_may_have_returned_expires_nothing_until_it_is_confirmed(node):
     """The removals of a public policy and of an expiry rule were lost. The report named neither, and the rule deleted objects."""
     holdfast = node.machine.holdfast

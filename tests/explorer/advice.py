@@ -30,6 +30,7 @@ KINDS_OF_WORDS = {
     "--admit": "admit",
     "recover": "recover",
     "--as-last-copy": "salvage_as_last_copy",
+    "--free-left-out": "free_left_out",
     "salvage": "salvage",
     "--lost": "list_lost",
     "repair": "repair",

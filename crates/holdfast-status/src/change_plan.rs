@@ -17,7 +17,7 @@ use crate::health::MemberHealth;
 use crate::layout_change::shares::StorageForm;
 use crate::layout_change::{
     ChangeRefusal, ChangeResult, MemberSpace, NamedBucket, PlannedChange, check_take_over, explain_refusal,
-    gets_new_witness, named_buckets, require_room, resolve_request, what_is_at_risk,
+    gets_new_witness, named_buckets, require_room, require_salvaged, resolve_request, what_is_at_risk,
 };
 use crate::watch::WatchState;
 
@@ -59,6 +59,8 @@ pub async fn plan_change(
     };
     watch.ask_for_sizes();
     let (_, health) = watch.current_health().await;
+    let unsalvaged_copy = |node| health.members.get(&node)?.unsalvaged_copy.as_deref();
+    require_salvaged(&before, &change, unsalvaged_copy)?;
     let space_of = |member: &MemberHealth| MemberSpace {
         disk: member.disk,
         stored_bytes: member.stored_bytes,

@@ -21,7 +21,8 @@ pub(super) struct KeyCustody<'a> {
     pub(super) is_held: bool,
     /// The REST endpoint of a node that has the key, if another node lacks it and so could not run the commands.
     pub(super) holder_rest: Option<&'a str>,
-    pub(super) is_member_down: bool,
+    /// The names of the members that are down.
+    pub(super) down: &'a [&'a str],
 }
 
 impl KeyCustody<'_> {
@@ -46,7 +47,7 @@ impl KeyCustody<'_> {
         match (self.is_in_vault, self.is_held) {
             (false, _) => advice.caution(WHILE_HELD),
             (true, true) => self.with_rescue(advice, fault).caution(WHILE_HELD),
-            (true, false) => with_last_resorts(advice, fault).caution(ONCE_MISSING),
+            (true, false) => self.with_last_resorts(advice, fault).caution(ONCE_MISSING),
         }
     }
 
@@ -61,6 +62,20 @@ impl KeyCustody<'_> {
         advice
             .otherwise(create.into_iter().chain([self.replace().followed_by(" at once")]))
             .otherwise(pause.into_iter().chain([restore_vault(), supply_token()]))
+    }
+
+    /// Adds the ways that remain once no node has the key. Giving up needs a transit key that rejects the master key.
+    fn with_last_resorts(&self, advice: Advice, fault: VaultFault) -> Advice {
+        let preparation = match fault {
+            VaultFault::KeyRejected => Vec::new(),
+            VaultFault::KeyAbsent => vec![create_transit_key()],
+            _ => vec![new_vault(), supply_token()],
+        };
+        let give_up = self.give_up().followed_by(", which loses the encrypted objects");
+        advice
+            .otherwise(self.bring_back())
+            .otherwise([restore_vault(), supply_token()])
+            .otherwise(preparation.into_iter().chain([give_up]))
     }
 
     /// For servers that lack a key in Vault, although none of their calls has failed. `have_asked`: all have a Vault.
@@ -83,8 +98,8 @@ impl KeyCustody<'_> {
                 .otherwise([new_key_file(), replace])
                 .caution("Until then, restart no server that has the key.")
         } else {
-            let give_up = give_up().followed_by(" if no server and no backup has the key");
-            advice.otherwise([new_key_file(), give_up])
+            let give_up = self.give_up().followed_by(" if no server and no backup has the key");
+            advice.otherwise(self.bring_back()).otherwise([new_key_file(), give_up])
         }
     }
 
@@ -101,8 +116,27 @@ impl KeyCustody<'_> {
 
     /// A node that is down gets the new key from Vault at its start, so the replacement need not wait for it.
     fn replace(&self) -> AdviceStep {
-        let words = REPLACE.into_iter().chain(self.is_member_down.then_some("--skip-down"));
+        let words = REPLACE.into_iter().chain(self.skip_down());
         self.at_holder(AdviceStep::run("replace_master_key", words))
+    }
+
+    /// Both commands on the master key are refused without this flag while a member is down.
+    fn skip_down(&self) -> Option<&'static str> {
+        (!self.down.is_empty()).then_some("--skip-down")
+    }
+
+    /// The way that precedes giving up, because nobody knows whether the members that are down have the key.
+    fn bring_back(&self) -> Option<AdviceStep> {
+        let step = AdviceStep::new(
+            "bring_back",
+            "bring back the nodes that are down, which may have the key",
+        );
+        (!self.down.is_empty()).then(|| step.of_members(self.down.iter().copied()))
+    }
+
+    fn give_up(&self) -> AdviceStep {
+        let words = ["secret", "give-up", "master-key"].into_iter().chain(self.skip_down());
+        AdviceStep::run("give_up_master_key", words)
     }
 
     /// Sends the step's command to a node that has the key.
@@ -115,23 +149,6 @@ impl KeyCustody<'_> {
 }
 
 const REPLACE: [&str; 3] = ["secret", "replace", "master-key"];
-
-/// Adds the ways that remain once no node has the key. Giving up needs a transit key that rejects the master key.
-fn with_last_resorts(advice: Advice, fault: VaultFault) -> Advice {
-    let preparation = match fault {
-        VaultFault::KeyRejected => Vec::new(),
-        VaultFault::KeyAbsent => vec![create_transit_key()],
-        _ => vec![new_vault(), supply_token()],
-    };
-    let give_up = give_up().followed_by(", which loses the encrypted objects");
-    advice
-        .otherwise([restore_vault(), supply_token()])
-        .otherwise(preparation.into_iter().chain([give_up]))
-}
-
-fn give_up() -> AdviceStep {
-    AdviceStep::run("give_up_master_key", ["secret", "give-up", "master-key"])
-}
 
 fn supply_token() -> AdviceStep {
     AdviceStep::new("supply_token", "put a valid token into --vault-token-file")

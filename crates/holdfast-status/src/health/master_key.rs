@@ -53,7 +53,11 @@ impl ClusterHealth<'_> {
     }
 
     pub(super) fn master_key_findings(&self) -> Vec<HealthFinding> {
-        findings_of(&self.key_holders(), self.view.members.iter().any(|member| !member.up))
+        let down = self.view.members.iter().filter(|member| !member.up);
+        findings_of(
+            &self.key_holders(),
+            &Vec::from_iter(down.map(|member| member.name.as_str())),
+        )
     }
 
     /// Makes a refusal of Vault the problem while a node counts down to forgetting the key, because every other
@@ -87,7 +91,7 @@ impl ClusterHealth<'_> {
     }
 }
 
-pub(super) fn findings_of(servers: &[KeyHolder<'_>], is_member_down: bool) -> Vec<HealthFinding> {
+pub(super) fn findings_of(servers: &[KeyHolder<'_>], down: &[&str]) -> Vec<HealthFinding> {
     let place = servers.iter().find_map(|one| one.key.place);
     let holder = servers.iter().find(|one| one.has_key());
     let custody = KeyCustody {
@@ -96,7 +100,7 @@ pub(super) fn findings_of(servers: &[KeyHolder<'_>], is_member_down: bool) -> Ve
         is_held: holder.is_some() || servers.iter().any(|one| one.rest.is_none()),
         holder_rest: (holder.and_then(|one| one.rest))
             .filter(|rest| !rest.is_empty() && !servers.iter().all(KeyHolder::has_key)),
-        is_member_down,
+        down,
     };
     let mut findings = Vec::new();
     let is_unexplained = |one: &KeyHolder<'_>| !one.has_key() && (!custody.is_in_vault || one.vault_fault().is_none());

@@ -147,6 +147,8 @@ pub struct MemberHealth {
     pub file_system: Option<u32>,
     pub(crate) is_full: bool,
     pub(crate) lacks_master_key: bool,
+    /// The directory of rows that wait for a salvage, if the member is up (rule U3).
+    pub(crate) unsalvaged_copy: Option<String>,
     pub(crate) dead_bytes: u64,
     pub(crate) refill: Option<RefillProgress>,
     pub role: Option<MemberRole>,
@@ -210,7 +212,7 @@ impl HealthSummary {
             key,
             conditions,
         };
-        findings.extend(master_key::findings_of(&[gateway], false));
+        findings.extend(master_key::findings_of(&[gateway], &[]));
         if reached == 0 {
             findings.push(FindingKind::Unavailable.says(reach));
             return Self::new(findings, NodesText::HeadlineOnly("No node can be reached.".to_owned()));
@@ -286,6 +288,7 @@ impl ClusterHealth<'_> {
                 .get(&member.id)
                 .and_then(|report| report.master_key.as_ref()))
             .is_some_and(|key| key.state == MasterKeyState::Missing),
+            unsalvaged_copy: self.unsalvaged_copy(member).map(str::to_owned),
             dead_bytes: self.dead_bytes(member),
             refill: self.refill_progress(member),
             role: self.layout.role(member.id),

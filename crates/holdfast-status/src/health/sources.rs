@@ -15,6 +15,11 @@ impl ClusterHealth<'_> {
         self.reports.get(&member.id).filter(|_| member.up)?.old_copy.as_deref()
     }
 
+    pub(super) fn unsalvaged_copy(&self, member: &MemberStatus) -> Option<&str> {
+        let is_unsalvaged = self.reports.get(&member.id)?.is_unsalvaged;
+        self.old_copy(member).filter(|_| is_unsalvaged)
+    }
+
     /// Groups a directory of each member by machine, because a command can read only those where it runs.
     fn by_machine<'m>(
         &'m self,

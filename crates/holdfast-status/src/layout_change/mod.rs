@@ -50,7 +50,7 @@ pub(crate) use hosts::member_names;
 pub use hosts::{NamedMembers, members_named, one_disk_warning};
 pub(crate) use preview::{MemberSpace, PlannedChange, require_room};
 pub use refusal::explain_refusal;
-pub(crate) use refusal::what_is_at_risk;
+pub(crate) use refusal::{require_salvaged, what_is_at_risk};
 pub use request::pin_request;
 pub(crate) use request::resolve_request;
 pub(crate) use shared_drives::{DriveGroups, SharedDrives};

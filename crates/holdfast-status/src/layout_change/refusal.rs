@@ -1,5 +1,6 @@
 //! Why a change was refused, and what to do instead.
 
+use holdfast_client::shell_quote::quote;
 use holdfast_core::layout::{CodeFacts, CodeMisfit, Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
@@ -8,7 +9,7 @@ use http::StatusCode;
 
 use super::witness::{ONLY_SINGLE_COPIES_AT_RISK, witness_misfit};
 use super::{NamedBucket, member_names};
-use crate::layout_change::ChangeRefusal;
+use crate::layout_change::{ChangeRefusal, ChangeResult};
 use crate::wording::{copies_text, counted};
 
 pub(super) fn no_such_member(name: &str) -> ChangeRefusal {
@@ -116,6 +117,35 @@ pub fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets: &[Name
         )
         .with_unknown_state(),
     }
+}
+
+/// Refuses to let a running member go while its old rows wait for a salvage, because only members hold up the sweep
+/// (rule U3). `unsalvaged_copy` gives the directory of those rows.
+pub(crate) fn require_salvaged<'a>(
+    layout: &Layout,
+    change: &LayoutChange,
+    unsalvaged_copy: impl Fn(NodeId) -> Option<&'a str>,
+) -> ChangeResult<()> {
+    let leaving = change.edits.iter().filter_map(|edit| match edit {
+        LayoutEdit::Drain(node) | LayoutEdit::Remove(node) | LayoutEdit::Replace { old: node, .. } => Some(*node),
+        _ => None,
+    });
+    let salvages = Vec::from_iter(leaving.filter_map(|node| {
+        let (path, name) = (quote(unsalvaged_copy(node)?), member_names(layout, [node]));
+        Some(format!("`holdfast salvage {path}` on {name}"))
+    }));
+    if salvages.is_empty() {
+        return Ok(());
+    }
+    Err(ChangeRefusal::new(
+        StatusCode::CONFLICT,
+        "unsalvaged",
+        format!(
+            "old records may hold the last copies of writes, and wait for {}",
+            salvages.join(", ")
+        ),
+        "run that first: once their member has left, the cluster frees the large objects that only they name",
+    ))
 }
 
 /// Whether the removal leaves too few copies or fragments in a partition, even of fully replicated objects.

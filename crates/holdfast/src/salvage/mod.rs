@@ -54,6 +54,9 @@ pub struct SalvageArgs {
     /// Replace each object whose data are lost by an earlier one of its key, if the old disks have one
     #[arg(long, conflicts_with_all = ["to", "as_last_copy"])]
     accept_earlier: bool,
+    /// Let the cluster delete the data of the objects that are left out of a running member's old records
+    #[arg(long, conflicts_with_all = ["to", "as_last_copy"])]
+    free_left_out: bool,
     #[command(flatten)]
     rest: RestArgs,
 }
@@ -63,6 +66,7 @@ impl SalvageArgs {
         old_disks::Consent {
             records: self.yes,
             earlier: self.accept_earlier,
+            freeing: self.free_left_out,
         }
     }
 }
@@ -97,10 +101,7 @@ fn salvage(args: &SalvageArgs, json: bool) -> Result<(), Failure> {
         Ok(member) => member,
         Err(cause) => return without_identity(data, cause, from_old_disks),
     };
-    let answering_cluster = old_disks::answering_cluster(&args.rest);
-    if has_peers
-        || !data_dir::is_in_use(data) && client_runtime()?.block_on(answering_cluster) == Some(identity.cluster)
-    {
+    if has_peers || !data_dir::is_in_use(data) && runs_elsewhere(data, &identity, &args.rest)? {
         return from_old_disks();
     }
     let task = MendTask {
@@ -110,6 +111,25 @@ fn salvage(args: &SalvageArgs, json: bool) -> Result<(), Failure> {
         is_last_copy: false,
     };
     mend::run(&[task], json)
+}
+
+/// Whether the cluster of a stopped directory answers at the shell's endpoint. An endpoint that rejects the shell may be
+/// that cluster, so the salvage is then refused.
+fn runs_elsewhere(data: &Path, identity: &NodeIdentity, rest: &RestArgs) -> Result<bool, Failure> {
+    match client_runtime()?.block_on(old_disks::answering_cluster(rest)) {
+        Ok(cluster) => Ok(cluster == identity.cluster),
+        Err(cause) if cause.exit == Exit::Denied => {
+            let what = format!(
+                "{} may be a copy of the node at this shell's REST endpoint, which refuses to tell: {}",
+                data.display(),
+                cause.what
+            );
+            let in_place = salvage_step(&[data], &["--as-last-copy"]).followed_by(" if that node is another one");
+            let next = Advice::first([AdviceStep::new("other", cause.advice), salvage_step(&[data], &[])]);
+            Err(Failure::advising(what, next.otherwise([in_place])).exit(Exit::Denied))
+        }
+        Err(_) => Ok(false),
+    }
 }
 
 /// The mends that `--to` and `--as-last-copy` ask for. A member with peers needs the latter, and the operator's consent.

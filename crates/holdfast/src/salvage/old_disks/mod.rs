@@ -36,9 +36,9 @@ use report::SalvageReport;
 pub use set_aside::with_owners;
 use source::SourceDisk;
 
-/// The cluster that answers at the shell's REST endpoint, if there is one.
-pub async fn answering_cluster(rest: &RestArgs) -> Option<ClusterId> {
-    TargetCluster::connect(rest).await.ok().map(|cluster| cluster.id)
+/// The cluster that answers at the shell's REST endpoint.
+pub async fn answering_cluster(rest: &RestArgs) -> Result<ClusterId, Failure> {
+    Ok(TargetCluster::connect(rest).await?.id)
 }
 
 /// What the operator has agreed to on the command line.
@@ -48,6 +48,8 @@ pub struct Consent {
     pub records: bool,
     /// Earlier objects replace lost ones without a prompt.
     pub earlier: bool,
+    /// The wait for a salvage ends without a prompt, although that frees the objects that are left out.
+    pub freeing: bool,
 }
 
 /// Offers what the data `directories` hold to the cluster.
@@ -61,7 +63,7 @@ pub async fn run(directories: &[PathBuf], consent: Consent, rest: &RestArgs, jso
     let mut report = SalvageReport::new(json, &Vec::from_iter(disks.iter().map(SourceDisk::named_path)), consent);
     match save(&cluster, &disks, consent, &mut report).await {
         Ok(()) => {
-            let ended_wait = set_aside::end_wait(&disks, &report, consent.records);
+            let ended_wait = set_aside::end_wait(&disks, &mut report, consent.freeing);
             report.finish(&disks).and(ended_wait)
         }
         Err(failure) => Err(report.interrupted_by(failure)),

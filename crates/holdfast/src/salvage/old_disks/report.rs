@@ -115,6 +115,8 @@ pub struct SalvageReport {
     consent: Consent,
     /// The directories that may be erased, or `None` unless the cluster needs none of them and is healthy.
     erasable: Option<Vec<String>>,
+    /// Whether a member goes on waiting only because the operator has not agreed to free what is left out.
+    is_freeing_refused: bool,
 }
 
 impl SalvageReport {
@@ -135,6 +137,7 @@ impl SalvageReport {
             directories: directories.iter().map(|path| path.to_string_lossy().into()).collect(),
             consent,
             erasable: None,
+            is_freeing_refused: false,
         }
     }
 
@@ -229,6 +232,10 @@ impl SalvageReport {
 
     pub fn note_erasable(&mut self, paths: Option<Vec<String>>) {
         self.erasable = paths;
+    }
+
+    pub const fn note_refused_freeing(&mut self) {
+        self.is_freeing_refused = true;
     }
 
     /// The warning to confirm before records are brought back, or `None` if the preview has found none.

@@ -3,7 +3,6 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
 use holdfast_store::{is_old_copy_name, is_unsalvaged, rows_home, set_unsalvaged};
 use holdfast_terminal::confirm::{can_ask, confirm};
 use holdfast_terminal::connection::RestArgs;
@@ -12,8 +11,9 @@ use holdfast_terminal::failure::{Changes, Exit, Failure};
 use super::report::SalvageReport;
 use super::source::SourceDisk;
 
-const LEFT_OUT_IS_FREED: &str = "the cluster keeps the data of the objects that are left out only until you agree to \
-                                 do without them";
+const FREEING_WARNING: &str = "this ends the member's wait for the salvage. The cluster then deletes the data of the \
+                               objects that are left out, also of locked ones. If you need any of them, first copy \
+                               them out as docs/operate/snapshots.md says";
 
 /// Replaces each directory `old-copy-N` by the data directory of its member, which has the identity.
 pub async fn with_owners(typed: &[PathBuf], rest: &RestArgs) -> Result<Vec<PathBuf>, Failure> {
@@ -50,8 +50,8 @@ async fn owner_of(typed: &Path, home: &Path, rest: &RestArgs) -> Result<PathBuf,
 }
 
 /// Lets the running members sweep again, if all their old rows have been offered. If that frees the data of objects
-/// that were left out, it needs the operator's consent (promise P14).
-pub fn end_wait(disks: &[SourceDisk], report: &SalvageReport, is_confirmed: bool) -> Result<(), Failure> {
+/// that were left out, it needs a consent of its own (promise P14).
+pub fn end_wait(disks: &[SourceDisk], report: &mut SalvageReport, is_confirmed: bool) -> Result<(), Failure> {
     let running = disks.iter().filter(|disk| disk.present.is_none());
     let copies = running.flat_map(|disk| &disk.old_copies);
     let waiting = copies.filter(|copy| copy.rows().is_some() && is_unsalvaged(&copy.path).unwrap_or(true));
@@ -59,15 +59,10 @@ pub fn end_wait(disks: &[SourceDisk], report: &SalvageReport, is_confirmed: bool
     if paths.is_empty() || !report.has_offered_all() {
         return Ok(());
     }
-    let is_agreed = || is_confirmed || can_ask() && confirm(LEFT_OUT_IS_FREED, "").is_ok();
+    let is_agreed = || is_confirmed || can_ask() && confirm(FREEING_WARNING, "").is_ok();
     if report.has_left_out() && !is_agreed() {
-        let paths = Vec::from_iter(paths.iter().map(|path| path.to_string_lossy().into_owned()));
-        let arguments = ["salvage"].into_iter().chain(paths.iter().map(String::as_str));
-        let again = AdviceStep::run("salvage", arguments.chain(["--yes"])).of_paths(&paths);
-        let advice = Advice::first([again])
-            .caution("If you need any of them, first copy them out as docs/operate/snapshots.md says.");
-        let failure = Failure::advising(LEFT_OUT_IS_FREED, advice);
-        return Err(failure.exit(Exit::Partly).changes(report.changes()));
+        report.note_refused_freeing();
+        return Ok(());
     }
     paths.into_iter().try_for_each(|path| {
         set_unsalvaged(path, false).map_err(|error| {

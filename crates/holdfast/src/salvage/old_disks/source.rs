@@ -19,6 +19,8 @@ use crate::server::data_dir::is_in_use;
 const LOCK_CHECKS: u32 = 20;
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
+const CHECK_ACCESS: &str = "check that the disk is mounted, and run this as a user who may read it";
+
 pub struct SourceStore {
     pub store: OldStore,
     pub path: PathBuf,
@@ -44,6 +46,8 @@ pub struct SourceDisk {
     pub present: Option<SourceStore>,
     /// Earlier metadata that the member has moved aside (rule T7). Their pieces lie in the present store.
     pub old_copies: Vec<SourceStore>,
+    /// Whether an old copy could not be opened, or they could not be listed.
+    has_skipped_copy: bool,
 }
 
 /// Whether a member runs on a directory. It is refused if that member has set no rows aside, which alone are a source.
@@ -81,10 +85,8 @@ impl SourceDisk {
         }
         let member = member.filter(|member| member.cluster == cluster);
         let open = |path: &Path, copy_number: Option<u32>| -> Result<SourceStore, Failure> {
-            let store = OldStore::open(path).map_err(|error| {
-                let advice = "check that the disk is mounted, and run this as a user who may read it";
-                Failure::new(format!("{} cannot be read: {error}", path.display()), advice)
-            })?;
+            let store = OldStore::open(path)
+                .map_err(|error| Failure::new(format!("{} cannot be read: {error}", path.display()), CHECK_ACCESS))?;
             let layout = member.as_ref().and_then(|member| {
                 // A member's first rows store no layout until it changes, whatever its later rows have heard of.
                 let is_first = copy_number == Some(1) && store.damage().is_empty();
@@ -108,9 +110,16 @@ impl SourceDisk {
                 data.display()
             ));
         }
-        let mut copies = Vec::new();
-        for (number, path) in old_copies(&root).unwrap_or_default() {
-            match open(&path, Some(number)) {
+        let opened = match old_copies(&root) {
+            Ok(listed) => Vec::from_iter(listed.iter().map(|(number, path)| open(path, Some(*number)))),
+            Err(error) => {
+                let what = format!("the old copies of {} cannot be listed: {error}", root.display());
+                vec![Err(Failure::new(what, CHECK_ACCESS))]
+            }
+        };
+        let (mut copies, has_skipped_copy) = (Vec::new(), opened.iter().any(Result::is_err));
+        for copy in opened {
+            match copy {
                 Ok(copy) => copies.push(copy),
                 Err(failure) if is_running => return Err(failure),
                 Err(failure) => note(format_args!("warning: {}", failure.what)),
@@ -120,6 +129,7 @@ impl SourceDisk {
             data: data.to_owned(),
             present,
             old_copies: copies,
+            has_skipped_copy,
         })
     }
 
@@ -127,6 +137,12 @@ impl SourceDisk {
     pub fn named_path(&self) -> PathBuf {
         let copy = self.old_copies.first().filter(|_| self.present.is_none());
         copy.map_or(&self.data, |copy| &copy.path).clone()
+    }
+
+    /// Whether the disk may have records that the salvage cannot offer.
+    pub fn is_partly_read(&self) -> bool {
+        let has_gaps = |source: &SourceStore| source.rows().is_none() || !source.store.damage().is_empty();
+        self.has_skipped_copy || self.stores().any(has_gaps)
     }
 
     pub fn stores(&self) -> impl Iterator<Item = &SourceStore> {

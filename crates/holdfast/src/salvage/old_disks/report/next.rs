@@ -8,12 +8,14 @@ use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::wording::{amount, some_of};
 
 use super::{ObjectFinding, SalvageReport};
-use crate::salvage::old_disks::source::{SourceDisk, SourceStore};
+use crate::salvage::old_disks::source::SourceDisk;
 
 const KEEP_THE_DISKS: &str = "Keep the old disks.";
+const LEFT_OUT_IS_KEPT: &str = "the cluster keeps the data of the objects that are left out, and its status names this \
+                                salvage, until you agree to do without them";
 
 impl SalvageReport {
-    /// The step of running this salvage again, with further arguments. Consent to earlier objects is never carried over.
+    /// The step of running this salvage again, with further arguments. Only the consent to records is carried over.
     fn again(&self, more: &[&str]) -> AdviceStep {
         let yes = (self.consent.records && !more.contains(&"--yes")).then_some("--yes");
         let arguments = ["salvage"]
@@ -104,6 +106,20 @@ impl SalvageReport {
             )])
     }
 
+    /// Adds the ways to end a member's wait for the salvage although objects are left out (rule U3).
+    fn with_freeing(&self, advice: Advice) -> Advice {
+        if !self.is_freeing_refused {
+            return advice;
+        }
+        let copy_out = "copy out what you need of the objects that are left out, as docs/operate/snapshots.md says";
+        let mut free = self.again(&["--free-left-out"]);
+        free.kind = "free_left_out".into();
+        let loss = " once you need none of them: the cluster then deletes their data for good, also of locked ones";
+        advice
+            .otherwise([AdviceStep::new("copy_out", copy_out)])
+            .otherwise([free.followed_by(loss)])
+    }
+
     pub(super) fn failure(&self) -> Option<Failure> {
         let lost = self.count(ObjectFinding::Lost) + self.count(ObjectFinding::Damaged);
         let (unchecked, undecryptable) = (
@@ -129,19 +145,19 @@ impl SalvageReport {
                     Exit::Failed,
                 )
             }
+            None if self.is_freeing_refused => (LEFT_OUT_IS_KEPT.to_owned(), Advice::default(), Exit::Partly),
             None => return None,
         };
-        let failure = Failure::advising(what, advice.caution(KEEP_THE_DISKS));
+        let failure = Failure::advising(what, self.with_freeing(advice).caution(KEEP_THE_DISKS));
         Some(failure.exit(exit).changes(self.changes()))
     }
 
     /// Why the disks may still be needed, although the cluster can read all its objects.
     fn reason_to_keep(&self, disks: &[SourceDisk]) -> Option<&'static str> {
-        let is_partly_read = |source: &SourceStore| source.rows().is_none() || !source.store.damage().is_empty();
         let has_other_registry = (self.registry.as_ref()).is_none_or(|found| found.sentences().next().is_some());
         if self.count(ObjectFinding::Withheld) > 0 || has_other_registry {
             Some("keep the old disks until you have checked that you miss nothing that was left out")
-        } else if disks.iter().flat_map(SourceDisk::stores).any(is_partly_read) {
+        } else if disks.iter().any(SourceDisk::is_partly_read) {
             Some(
                 "keep the old disks until you have checked that you miss no object, because they were read only in part",
             )
