@@ -87,6 +87,8 @@ def test_objects_that_are_older_than_all_snapshots_survive(new_machine, work, ol
     diagnosis = machine.wait_for(lambda: machine.status()["diagnosis"], lambda found: found and found["recoverable"])
     assert "earlier state" in diagnosis["problem"] and "holdfast recover --give-up" in diagnosis["action"], diagnosis
     rack.follow_the_status(may_give_up=True)
+    # While a disk refills, the advice begins with a wait.
+    machine.wait_for(machine.findings, lambda findings: "refilling" not in findings)
     # One command salvages the old rows of all disks of a machine (rule U3).
     diagnosis = machine.wait_for(lambda: machine.status()["diagnosis"], lambda found: found and found["kind"] == "unsalvaged")
     [[salvage]] = (way["steps"] for way in diagnosis["next"]["ways"])
