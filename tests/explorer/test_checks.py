@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from explorer import follower, oracle
+from explorer.advice import Advice, AdviceStep
 from explorer.draw import story_of
 from explorer.ledger import Ledger, Subject, Unreadable, Write
 from explorer.oracle import CIRCLE, ERASED, FALSE_VERDICT, REFUSED, UNNAMED, Told, Violation
@@ -156,3 +157,11 @@ def test_a_seed_repeats_its_story_and_its_line_replays_it():
     for seed in range(300):
         story = story_of(seed)
         assert story == story_of(seed) == parse(str(story)) and 2 <= len(story.steps) <= 5
+
+
+def test_an_operator_who_cannot_copy_out_frees_what_is_left_out():
+    """Drawn stories rarely leave objects out. Without this way, the status would name the salvage for ever."""
+    free = AdviceStep("free_left_out", ("holdfast", "salvage", "/old-copy-1", "--free-left-out"))
+    operator = follower.Follower(SimpleNamespace(world=SimpleNamespace(own_hands={}), log=print))
+    assert operator.open_ways(Advice("salvage", ((AdviceStep("copy_out"),), (free,)))) == [(free,)]
+    assert not follower.is_repeatable((free,))
