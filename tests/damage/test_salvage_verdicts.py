@@ -152,6 +152,10 @@ def test_an_endpoint_that_rejects_the_token_stops_the_mend(node, work):
     assert code == 5 and "may be a copy" in refusal["error"] and contents(copy) == before
     [overrule] = steps_of(refusal, 1)
     assert node.salvage(*overrule["command"][2:], *outdated)[0] == 6 and (copy / "store/old-copy-1").exists()
+    node.machine.stop()
+    files.copy_tree(node.data, work / "sound")
+    node.start()
+    assert node.salvage(work / "sound", *outdated)[0] == 0
 
 
 @pytest.mark.soak

@@ -18,6 +18,7 @@ use holdfast_client::types::advice::{Advice, AdviceStep};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::has_peers;
 use holdfast_store::is_old_copy_name;
+use holdfast_store::salvage::examine;
 use holdfast_terminal::confirm::{can_ask, confirm};
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
@@ -114,11 +115,11 @@ fn salvage(args: &SalvageArgs, json: bool) -> Result<(), Failure> {
 }
 
 /// Whether the cluster of a stopped directory answers at the shell's endpoint. An endpoint that rejects the shell may be
-/// that cluster, so the salvage is then refused.
+/// that cluster, so a salvage that would write to the directory is then refused.
 fn runs_elsewhere(data: &Path, identity: &NodeIdentity, rest: &RestArgs) -> Result<bool, Failure> {
     match client_runtime()?.block_on(old_disks::answering_cluster(rest)) {
         Ok(cluster) => Ok(cluster == identity.cluster),
-        Err(cause) if cause.exit == Exit::Denied => {
+        Err(cause) if cause.exit == Exit::Denied && examine(&data.join("store"), false).is_none() => {
             let what = format!(
                 "{} may be a copy of the node at this shell's REST endpoint, which refuses to tell: {}",
                 data.display(),
