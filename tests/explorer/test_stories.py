@@ -23,6 +23,8 @@ STORIES = [
     # The status advised waiting for a refill that could never end.
     pytest.param("witness 22: rot-body a b; wipe w", marks=SOAK),
     pytest.param("witness 116: snapshot a b w; swap b w; flip-journal a", marks=SOAK),
+    # The same beside a damaged block, which hides the last copy of the registry.
+    pytest.param("three-nodes 1004: rot-body c; wipe a b; rot-record c", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.
     "one-node 3: zero-journal a; interrupt 1 30",
 ]

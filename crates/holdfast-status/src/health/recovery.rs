@@ -126,7 +126,9 @@ impl Outage<'_> {
         }
         let (has_majority, gives_up) = (health.has_majority(), self.may_lose_writes());
         if (gives_up || !has_majority) && health.members_up().any(|member| health.is_refilling(member)) {
-            return NextStep::manual(self.revival().otherwise([Step::Wait(Awaited::Refill)]));
+            return NextStep::manual(
+                health.past_damaged_blocks(self.revival().otherwise([Step::Wait(Awaited::Refill)])),
+            );
         }
         if !has_majority {
             // A forced removal rebuilds no damaged Paxos state, whose only intact copy may be on the dead disks (rule

@@ -27,12 +27,16 @@ impl ClusterHealth<'_> {
                 (false, true) => "was emptied",
                 (false, false) => "lost its disk",
             };
-            FindingKind::Refilling.says(format!(
+            let finding = FindingKind::Refilling.says(format!(
                 "{} {cause} and copies its data back from the other {}{progress}. It serves no reads until that is \
                  done.",
                 member.name,
                 self.members_noun()
-            ))
+            ));
+            HealthFinding {
+                advice: self.past_damaged_blocks(finding.advice),
+                ..finding
+            }
         })
     }
 

@@ -99,15 +99,32 @@ impl ClusterHealth<'_> {
         (self.rescue_of_registry(earlier).otherwise([Step::GiveUpRegistry])).caution(ERASE_NOTHING)
     }
 
-    /// Adds those of these ways that need no majority.
+    /// Adds the way out for refills that wait for a damaged block, while its member waits for them (rule R3). A salvage
+    /// reads what is intact around and in the block, which may be all that is left of the registry.
+    pub(super) fn past_damaged_blocks(&self, earlier: Advice) -> Advice {
+        let blocked = self
+            .reporting()
+            .filter(|(_, report)| report.damage.is_some_and(|damage| damage.is_lasting));
+        let blocked = Vec::from_iter(blocked.map(|(member, _)| member));
+        if blocked.is_empty() || !self.protection().is_exceeded {
+            return earlier;
+        }
+        earlier.otherwise(self.as_last_copies(&blocked))
+    }
+
+    fn as_last_copies(&self, members: &[&MemberStatus]) -> Vec<Step> {
+        let machines = self.by_machine(members, |member| self.path(member.id).unwrap_or("DIR"));
+        let steps = [Step::StopAll].into_iter().chain(machines.map(Step::SalvageAsLastCopy));
+        steps.chain([Step::StartAll]).collect()
+    }
+
+    /// Adds the ways to a registry that need no majority.
     pub(super) fn rescue_of_registry(&self, earlier: Advice) -> Advice {
         let rolled_back = Vec::from_iter(self.members_up().filter(|member| self.is_rolled_back(member)));
         let rescue = if rolled_back.is_empty() {
             vec![Step::PutNewerDataBack(names(&Vec::from_iter(self.members_up())))]
         } else {
-            let machines = self.by_machine(&rolled_back, |member| self.path(member.id).unwrap_or("DIR"));
-            let steps = [Step::StopAll].into_iter().chain(machines.map(Step::SalvageAsLastCopy));
-            steps.chain([Step::StartAll]).collect()
+            self.as_last_copies(&rolled_back)
         };
         earlier.otherwise(rescue).otherwise([Step::RestoreCluster])
     }

@@ -13,7 +13,7 @@ use crate::bodies::piece_handover::{CHUNKS_MAX, PieceHandover, Scope};
 use crate::bodies::placement::Placement;
 use crate::bodies::push::{PushChunk, PushReply};
 use crate::replica::chunks::keys::parse_chunk_key;
-use crate::replica::disk::trust::{HIDDEN_ROWS, MISSING_MAX};
+use crate::replica::disk::trust::MISSING_MAX;
 use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::upload_key_of;
 use crate::replica::serve::write::serve_write_multipart;
@@ -180,17 +180,6 @@ impl CompareOp {
                 self.missing = None;
             }
         }
-    }
-
-    /// Records that damage on the peer hides which rows of a range this node lacks.
-    pub(super) fn note_hidden_rows(&mut self) {
-        if let Some(missing) = &mut self.missing {
-            missing.insert(HIDDEN_ROWS);
-        }
-    }
-
-    pub(super) fn has_seen_all_rows(&self) -> bool {
-        !self.is_partial && (self.missing.as_ref()).is_some_and(|missing| !missing.contains(&HIDDEN_ROWS))
     }
 
     pub(super) fn fetch(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {

@@ -257,7 +257,7 @@ impl CompareOp {
                 step.note_equal_records();
             }
             self.stage += 1;
-            if self.what() == Some(ComparisonSubject::Chunks) && self.has_seen_all_rows() {
+            if self.what() == Some(ComparisonSubject::Chunks) && !self.is_partial && self.missing.is_some() {
                 step.anti_entropy.seen_siblings.rows_compared(self.peer);
                 step.note_seen_siblings();
             }
@@ -329,16 +329,13 @@ impl CompareOp {
             {
                 // The damage also hides which rows this node lacks, so the comparison cannot count for a refill (rule S2).
                 if step.disk().trust().is_filling() {
-                    self.note_hidden_rows();
+                    self.missing = None;
                 }
                 self.push_all(step, &range, own)
             }
-            Err(Refusal::Damaged) => {
-                self.note_hidden_rows();
-                self.next(step)
-            }
-            Err(_) => {
-                (self.missing, self.is_partial) = (None, true);
+            Err(refusal) => {
+                self.missing = None;
+                self.is_partial |= refusal != Refusal::Damaged;
                 self.next(step)
             }
         }

@@ -1,7 +1,10 @@
-//! Notices that a refill has copied all that it can from a member with damaged rows (rules S2, T7).
+//! Notices that a refill has copied all that it can from a member with damaged bodies (rules S2, T7).
 //!
-//! A row that no home has intact is missing in every comparison, so the refill cannot end. It must then count as stuck,
-//! or the status would advise waiting for ever.
+//! A record whose body no home has intact is missing in every comparison, so the refill cannot end. It must then count as
+//! stuck, or the status would advise waiting for ever.
+//!
+//! **Invariant**: a comparison that meets an unreadable record makes no refill stuck. A damaged block may hide the last
+//! copy of the registry, which its member would set aside once the others have given up (rule R3).
 
 use alloc::collections::BTreeMap;
 

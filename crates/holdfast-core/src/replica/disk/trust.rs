@@ -48,9 +48,6 @@ pub(crate) const FILL_EVERY_MS: u64 = 1_000;
 /// A row that a comparison found missing on this disk: the index of the comparison's phase, and the row's key.
 pub(crate) type MissingRow = (usize, Vec<u8>);
 
-/// Stands for the rows that damage on the other member has hidden from a comparison.
-pub(crate) const HIDDEN_ROWS: MissingRow = (usize::MAX, Vec::new());
-
 /// Whether other members have confirmed that this node's disk is no old copy, and how far a refill has come.
 #[derive(Debug)]
 pub(crate) struct DiskTrust {
@@ -403,13 +400,12 @@ impl Disk<'_> {
             return false;
         }
         let now = &filling.missing[&node];
-        let lasting_count = before.as_ref().map_or(0, |before| before.intersection(now).count());
-        let is_known = before.is_some_and(|before| !before.contains(&HIDDEN_ROWS)) && !now.contains(&HIDDEN_ROWS);
-        let is_copied = if lasting_count > 0 && (is_damaged || now.contains(&HIDDEN_ROWS)) {
-            filling.damaged.note_missing(node, lasting_count, now_us)
+        let lasting_count = before.map(|before| before.intersection(now).count());
+        let is_copied = if let Some(count @ 1..) = lasting_count.filter(|_| is_damaged) {
+            filling.damaged.note_missing(node, count, now_us)
         } else {
             filling.damaged.forget(node);
-            now.is_empty() || is_known && lasting_count == 0
+            now.is_empty() || lasting_count == Some(0)
         };
         is_copied && filling.copying.insert(node)
     }

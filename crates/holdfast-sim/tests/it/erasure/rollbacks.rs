@@ -197,10 +197,10 @@ fn two_wiped_disks_give_up_without_a_restart() {
     assert_eq!(read(&mut cluster, a, 3), ["kept"]);
 }
 
-/// A row that was rotten on every other home stayed missing, so the refill neither ended nor counted as stuck. The status
-/// advised waiting for ever.
+/// A body that was rotten on every other home stayed missing, so the refill neither ended nor counted as stuck. The status
+/// advised waiting for ever. Unreadable records may be salvaged, so nobody is to give up because of them.
 #[test]
-fn a_refill_is_stuck_on_a_row_that_no_home_has_intact() {
+fn a_refill_is_stuck_on_a_body_that_no_home_has_intact() {
     for space in [Space::Bodies, Space::Rows] {
         let (mut cluster, [a, b, c, _]) = four_nodes_with_bucket(None);
         must_put(&mut cluster, 1, a, value("rotten"));
@@ -216,8 +216,10 @@ fn a_refill_is_stuck_on_a_row_that_no_home_has_intact() {
         cluster.loses_comparisons = false;
         cluster.wipe(a, true);
         cluster.pass_ms(REFILL_MS);
-        assert!(is_stuck(&cluster, a), "{space:?}");
-        give_up(&mut cluster, &[a]);
+        assert_eq!(is_stuck(&cluster, a), space == Space::Bodies);
+        if space == Space::Bodies {
+            give_up(&mut cluster, &[a]);
+        }
     }
 }
 

@@ -188,13 +188,23 @@ fn refills_are_given_up_only_when_all_are_stuck() {
 #[test]
 fn nobody_waits_for_a_refill_that_no_majority_can_confirm() {
     let mut story = Story::of(3).with_photos().down(2, 60).down(3, 60);
-    story.member(1).facts.insert(facts()).trust = Trust::Filling;
+    story.view.soundness = Trust::Filling;
     let report = story.report(1);
     (report.is_rolled_back, report.lacks_registry) = (true, Some(true));
     story.proposes(None, "--as-last-copy");
     assert!(story.diagnosis().advice.steps().all(|step| step.kind != "wait"));
     story.report(1).lacks_registry = Some(false);
     story.proposes(None, "wait until the refill has ended");
+}
+
+/// Two refills and a member with a damaged block waited for each other. Giving up would have lost what the block hides.
+#[test]
+fn a_damaged_block_that_holds_up_refills_is_salvaged() {
+    let mut story = Story::of(3).with_photos();
+    (2..=3).for_each(|number| story.member(number).facts.insert(facts()).trust = Trust::Filling);
+    assert!(!story.diagnosis().action().contains("salvage"));
+    story.report(1).damage.get_or_insert_default().is_lasting = true;
+    story.proposes(None, "--as-last-copy");
 }
 
 #[test]
