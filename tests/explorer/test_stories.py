@@ -25,6 +25,8 @@ STORIES = [
     pytest.param("witness 116: snapshot a b w; swap b w; flip-journal a", marks=SOAK),
     # The same beside a damaged block, which hides the last copy of the registry.
     pytest.param("three-nodes 1004: rot-body c; wipe a b; rot-record c", marks=SOAK),
+    # The same on a member that was salvaged as the last copy, and that no majority could confirm.
+    pytest.param("three-nodes 1040: stop a b; zero-journal c; lose a b", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.
     "one-node 3: zero-journal a; interrupt 1 30",
 ]

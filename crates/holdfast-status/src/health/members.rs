@@ -192,8 +192,7 @@ impl ClusterHealth<'_> {
             let text = "first bring back or replace every disk that is out of service, and let all refills end";
             return Advice::first([AdviceStep::new("bring_back", text)]);
         }
-        let mut restart = AdviceStep::run("start", ["server", "--disk-lost=give-up"]).of_members([name]);
-        restart.text = format!("restart {name} once with `--disk-lost=give-up`");
+        let restart = Step::RestartGivingUp(vec![name.to_owned()]).into();
         let rewrite = AdviceStep::new("other", "write the keys that its log names");
         Advice::first([Step::BackUp.into(), restart, rewrite]).caution("Their last conditional write may be lost.")
     }

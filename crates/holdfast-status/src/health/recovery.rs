@@ -120,15 +120,9 @@ impl Outage<'_> {
             };
             return NextStep::proposed(advice, plan);
         }
-        // No refill ends or gets stuck before a majority has confirmed its disk (rule S1), so waiting would not help.
-        if health.lacks_registry() && !health.is_majority(&health.ids_up(|_| true)) {
-            return NextStep::manual(health.rescue_of_registry(self.revival()).caution(ERASE_NOTHING));
-        }
         let (has_majority, gives_up) = (health.has_majority(), self.may_lose_writes());
         if (gives_up || !has_majority) && health.members_up().any(|member| health.is_refilling(member)) {
-            return NextStep::manual(
-                health.past_damaged_blocks(self.revival().otherwise([Step::Wait(Awaited::Refill)])),
-            );
+            return NextStep::manual(self.during_refills());
         }
         if !has_majority {
             // A forced removal rebuilds no damaged Paxos state, whose only intact copy may be on the dead disks (rule
@@ -144,6 +138,21 @@ impl Outage<'_> {
             return NextStep::manual(Advice::first([Step::Wait(Awaited::NewDisks), RECOVER]));
         }
         self.with_majority(gives_up)
+    }
+
+    /// Advises on refills that must end before the dead members can be given up.
+    fn during_refills(&self) -> Advice {
+        let (health, waiting) = (self.health, self.revival().otherwise([Step::Wait(Awaited::Refill)]));
+        if health.is_majority(&health.ids_up(|_| true)) {
+            return health.past_damaged_blocks(waiting);
+        }
+        // No refill ends or gets stuck before a majority has confirmed its disk (rule S1), which may never happen.
+        let advice = if health.lacks_registry() {
+            health.rescue_of_registry(self.revival())
+        } else {
+            waiting.otherwise(health.end_of_unconfirmed_refills())
+        };
+        advice.caution(ERASE_NOTHING)
     }
 
     /// Whether removing the dead members may lose writes. It checks both rule G4, which counts only the homes of each

@@ -112,6 +112,15 @@ impl ClusterHealth<'_> {
         earlier.otherwise(self.as_last_copies(&blocked))
     }
 
+    /// The steps that end refills without a majority. Old rows must be taken first, because giving up would skip them.
+    pub(super) fn end_of_unconfirmed_refills(&self) -> Vec<Step> {
+        let refilling = Vec::from_iter(self.members_up().filter(|member| self.is_refilling(member)));
+        match Vec::from_iter(refilling.iter().copied().filter(|member| self.is_rolled_back(member))) {
+            none if none.is_empty() => vec![Step::RestartGivingUp(names(&refilling))],
+            rolled_back => self.as_last_copies(&rolled_back),
+        }
+    }
+
     fn as_last_copies(&self, members: &[&MemberStatus]) -> Vec<Step> {
         let machines = self.by_machine(members, |member| self.path(member.id).unwrap_or("DIR"));
         let steps = [Step::StopAll].into_iter().chain(machines.map(Step::SalvageAsLastCopy));

@@ -62,6 +62,8 @@ pub(super) enum Step {
     Recover(Purpose),
     Admit,
     GiveUp,
+    /// Give up what these members have lost, which needs no majority.
+    RestartGivingUp(Names),
     /// Give up although no member has a registry.
     GiveUpRegistry,
     /// Add spares, given as the arguments that name them.
@@ -172,6 +174,12 @@ impl From<Step> for AdviceStep {
             Step::GiveUp => Self::run("give_up", ["recover", "--give-up"]),
             Step::GiveUpRegistry => Self::run("give_up", ["recover", "--give-up", "--accept-empty-registry"])
                 .followed_by(", which leaves no bucket and no access key"),
+            Step::RestartGivingUp(names) => {
+                let text = format!("restart {} once with `--disk-lost=give-up`", names.join(", "));
+                let mut step = Self::run("start", ["server", "--disk-lost=give-up"]).of_members(names);
+                step.text = text;
+                step
+            }
             Step::AddSpares(spares) => {
                 let arguments = ["cluster".to_owned(), "add".to_owned()].into_iter().chain(spares);
                 Self::run("add", arguments).followed_by(", which first shows what changes")

@@ -194,7 +194,9 @@ fn nobody_waits_for_a_refill_that_no_majority_can_confirm() {
     story.proposes(None, "--as-last-copy");
     assert!(story.diagnosis().advice.steps().all(|step| step.kind != "wait"));
     story.report(1).lacks_registry = Some(false);
-    story.proposes(None, "wait until the refill has ended");
+    story.proposes(None, "wait until the refill has ended. Otherwise stop every server");
+    story.report(1).is_rolled_back = false;
+    story.proposes(None, "restart node-1 once with `--disk-lost=give-up`");
 }
 
 /// Two refills and a member with a damaged block waited for each other. Giving up would have lost what the block hides.
