@@ -75,9 +75,8 @@ impl FindingKind {
                 let salvage = AdviceStep::run("salvage", ["salvage", "OLD_COPY"]);
                 return Advice::first([salvage.followed_by(" as the status says")]).caution(KEEP_OLD_COPIES);
             }
-            Self::CopiesMissing => return waiting("stop nothing else until everything is up and has disk space"),
             Self::CatchingUp => return waiting_or_repair("stop nothing until that is done"),
-            Self::FragmentsMissing => {
+            Self::CopiesMissing | Self::FragmentsMissing => {
                 return waiting_or_repair("stop nothing else until everything is up and has disk space");
             }
             Self::WritesWaiting => {
