@@ -48,6 +48,7 @@ MANUAL = {
     "run another version": r"run that version|with the version of holdfast",
     "check the disk": r"check (?:the|its) (?:disk|machine)",
     "make a backup": r"make a backup",
+    "delete the objects": r"delete them",
     "have a copy": r"if you have a copy|on each removed disk",
 }
 # The steps after these do not depend on them, so a test need not provide them.
