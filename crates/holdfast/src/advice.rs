@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use holdfast_api::frontends::BindError;
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_node::founding::FoundingError;
 use holdfast_node::identity::IdentityError;
 use holdfast_node::runtime::StartError;
@@ -30,7 +30,10 @@ impl AdvisedError for FoundingError {
             return failure;
         }
         let restore = "restore `identity` from a backup into its data directory if it was a member before";
-        let as_member = [AdviceStep::new("restore_identity", restore), start_once_with("fill")];
+        let as_member = [
+            AdviceStep::new(StepKind::RestoreIdentity, restore),
+            start_once_with("fill"),
+        ];
         failure.with_steps(Advice::from(self.advice()).otherwise(as_member))
     }
 }
@@ -48,33 +51,27 @@ pub fn full_path(path: &Path) -> String {
 }
 
 /// A step by hand that concerns one directory.
-pub fn step_at(kind: &'static str, text: impl Into<String>, path: &Path) -> AdviceStep {
+pub fn step_at(kind: StepKind, text: impl Into<String>, path: &Path) -> AdviceStep {
     AdviceStep::new(kind, text).of_paths([full_path(path)])
 }
 
 /// The step of running `holdfast salvage` on data directories, with these flags.
 pub fn salvage_step(directories: &[impl AsRef<Path>], flags: &[&str]) -> AdviceStep {
-    let kind = if flags.contains(&"--as-last-copy") {
-        "salvage_as_last_copy"
-    } else {
-        "salvage"
-    };
     let paths = Vec::from_iter(directories.iter().map(|data| full_path(data.as_ref())));
-    let words = ["salvage"].into_iter().chain(paths.iter().map(String::as_str));
-    AdviceStep::run(kind, words.chain(flags.iter().copied())).of_paths(&paths)
+    AdviceStep::salvage(&paths, flags)
 }
 
 /// The step of starting the server once with `--disk-lost`. Its command has only the flag to add to the usual ones.
 pub fn start_once_with(disk_lost: &str) -> AdviceStep {
     let flag = format!("--disk-lost={disk_lost}");
-    let mut step = AdviceStep::run("start", ["server", &flag]);
+    let mut step = AdviceStep::run(StepKind::Start, ["server", &flag]);
     step.text = format!("start once with {flag}");
     step
 }
 
 fn check_and_salvage(data: &Path) -> [AdviceStep; 2] {
     let salvage = salvage_step(&[data], &[]).followed_by(", which saves what is intact");
-    [step_at("check_disk", "check the disk", data), salvage]
+    [step_at(StepKind::CheckDisk, "check the disk", data), salvage]
 }
 
 /// Why the node of the directory `data` did not start.
@@ -84,7 +81,7 @@ pub fn start_failure(error: &StartError, data: &Path) -> Failure {
         StartError::Sync(failure) => store_advice(failure, data),
         StartError::StoreMissing(_) => {
             let fill = ", but only if that disk is lost: this node is then refilled from the other nodes";
-            Advice::first([step_at("mount_disk", "mount its disk", data)])
+            Advice::first([step_at(StepKind::MountDisk, "mount its disk", data)])
                 .otherwise([start_once_with("fill").followed_by(fill)])
         }
         StartError::NodeState => Advice::first(check_and_salvage(data)),
@@ -92,7 +89,7 @@ pub fn start_failure(error: &StartError, data: &Path) -> Failure {
         StartError::Identity(error) => error.advice().into(),
         StartError::ClusterFile(error) => error.advice().into(),
         StartError::Credentials(error) => error.advice().into(),
-        StartError::NodePort(_) => Advice::first([AdviceStep::new("start", "start this node again")]),
+        StartError::NodePort(_) => Advice::first([AdviceStep::new(StepKind::Start, "start this node again")]),
         StartError::Gossip { .. } => {
             "stop what listens there (see `ss -lunp`), or choose another port with --node-bind: a node needs its node \
              port for both TCP and UDP"
@@ -108,7 +105,7 @@ pub fn start_failure(error: &StartError, data: &Path) -> Failure {
 }
 
 pub fn removed_advice() -> Advice {
-    Advice::first([AdviceStep::new("stop", "disable its service")]).caution(
+    Advice::first([AdviceStep::new(StepKind::Stop, "disable its service")]).caution(
         "Keep its data directory for `holdfast salvage OLD_DISK` until the cluster is healthy. To use this machine again, \
          move the data directory away and start with --join and a token from `holdfast cluster token`.",
     )
@@ -120,13 +117,13 @@ pub fn store_failure(failure: &StoreFailure, data: &Path) -> Failure {
 }
 
 fn store_advice(failure: &StoreFailure, data: &Path) -> Advice {
-    let restart = AdviceStep::new("start", "restart the node");
+    let restart = AdviceStep::new(StepKind::Start, "restart the node");
     if failure.comes_again {
-        let make_room = step_at("make_room", "free some space if the disk is full", data);
+        let make_room = step_at(StepKind::MakeRoom, "free some space if the disk is full", data);
         Advice::first([make_room, restart]).otherwise(check_and_salvage(data))
     } else {
         Advice::first([
-            step_at("check_disk", "check the disk and the kernel log", data),
+            step_at(StepKind::CheckDisk, "check the disk and the kernel log", data),
             restart,
         ])
     }
@@ -143,11 +140,11 @@ pub fn open_advice(error: &OpenError, data: &Path) -> Advice {
         OpenError::NewerFormat { .. } => "run that version or a later one".into(),
         OpenError::Damaged { .. } => Advice::first(check_and_salvage(data)),
         OpenError::Metadata { fault, path } => metadata_advice(*fault, path),
-        OpenError::DiskFull { path } => Advice::first([step_at("make_room", "free some space on it", path)]),
+        OpenError::DiskFull { path } => Advice::first([step_at(StepKind::MakeRoom, "free some space on it", path)]),
         OpenError::Io { .. } => {
-            let check = step_at("check_disk", "check the disk and its mount (`dmesg`)", data);
-            let copy = step_at("copy_disks", "copy the data directory to another disk", data);
-            Advice::first([check, AdviceStep::new("start", "restart the node")])
+            let check = step_at(StepKind::CheckDisk, "check the disk and its mount (`dmesg`)", data);
+            let copy = step_at(StepKind::CopyDisks, "copy the data directory to another disk", data);
+            Advice::first([check, AdviceStep::new(StepKind::Start, "restart the node")])
                 .otherwise([copy])
                 .otherwise([salvage_to_new(data)])
         }
@@ -160,14 +157,18 @@ pub fn salvage_to_new(data: &Path) -> AdviceStep {
 }
 
 fn metadata_advice(fault: MetadataFault, home: &Path) -> Advice {
-    let mount = |text: &str| step_at("mount_disk", text, home);
+    let mount = |text: &str| step_at(StepKind::MountDisk, text, home);
     let fill = |condition: &str| start_once_with("fill").followed_by(condition);
     match fault {
         MetadataFault::NotConfigured => {
             "set --metadata to the parent of that directory, or to `off` to move them back".into()
         }
         MetadataFault::Missing => {
-            let empty = step_at("mount_empty_disk", "mount an empty one if the device is lost", home);
+            let empty = step_at(
+                StepKind::MountEmptyDisk,
+                "mount an empty one if the device is lost",
+                home,
+            );
             Advice::first([mount("mount the metadata device, and start the server with --metadata")])
                 .otherwise([empty, fill(", which brings back nothing on a single machine")])
         }
@@ -182,7 +183,7 @@ fn metadata_advice(fault: MetadataFault, home: &Path) -> Advice {
         }
         MetadataFault::Older => Advice::first([mount("mount the current metadata device")])
             .otherwise([fill(", but only if there is no newer one")]),
-        MetadataFault::Newer => Advice::first([AdviceStep::new("mount_disk", "mount the current data disk")])
+        MetadataFault::Newer => Advice::first([AdviceStep::new(StepKind::MountDisk, "mount the current data disk")])
             .otherwise([fill(", but only if there is no newer one")])
             .otherwise([start_once_with("give-up").followed_by(" if more disks are old than the cluster can lose")]),
         MetadataFault::NoRoom => {

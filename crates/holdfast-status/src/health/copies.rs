@@ -1,7 +1,7 @@
 //! What the state of the members means for objects: how many copies they have, and whether they can
 //! be read and written. Buckets with the same settings are judged together.
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::layout::{DEFAULT_COPIES, Half, N_ALL};
@@ -314,8 +314,8 @@ impl ClusterHealth<'_> {
         let is_any_full = self.members_up().any(|member| self.is_full(member));
         let is_any_refilling = self.members_up().any(|member| self.lacks_fragments(member));
         let steps = [
-            is_any_down.then(|| AdviceStep::new("bring_back", revival)),
-            is_any_full.then(|| AdviceStep::new("make_room", room)),
+            is_any_down.then(|| AdviceStep::new(StepKind::BringBack, revival)),
+            is_any_full.then(|| AdviceStep::new(StepKind::MakeRoom, room)),
             is_any_refilling.then(|| Step::Wait(Awaited::Refill).into()),
         ];
         match Advice::first(steps.into_iter().flatten()) {

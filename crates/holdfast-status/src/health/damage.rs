@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
@@ -95,7 +95,7 @@ impl ClusterHealth<'_> {
             .otherwise([AdviceStep::from(Step::Repair).followed_by(", which lists what no disk has intact")])
             .otherwise([
                 Step::BackUp.into(),
-                AdviceStep::new("mount_empty_disk", "replace the disk").of_members([name]),
+                AdviceStep::new(StepKind::MountEmptyDisk, "replace the disk").of_members([name]),
                 Step::SalvageOldDisk.into(),
             ]),
         }

@@ -6,7 +6,7 @@
 //! **Weak**: if the launcher does not know which member served a path, and this node has no report of that
 //! member, then the idle directory and the member that is down are two findings.
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use std::collections::BTreeMap;
 
 use holdfast_core::layout::MemberRole;
@@ -62,13 +62,13 @@ impl IdleDiskHealth {
     /// Makes a step of a remedy for this directory. Its kind is that of the first thing that the remedy names.
     pub(super) fn advice_of(&self, remedy: String) -> Advice {
         let kind = match self.disk.cause {
-            _ if self.role == DiskRole::Removed => "mount_empty_disk",
-            IdleCause::Failed if self.disk.was_killed => "wait",
-            IdleCause::Failed | IdleCause::Retired | IdleCause::Hung => "check_disk",
-            IdleCause::NotMounted => "mount_disk",
-            IdleCause::Full => "make_room",
-            IdleCause::Waiting => "wait",
-            IdleCause::Refused | IdleCause::Removed => "other",
+            _ if self.role == DiskRole::Removed => StepKind::MountEmptyDisk,
+            IdleCause::Failed if self.disk.was_killed => StepKind::Wait,
+            IdleCause::Failed | IdleCause::Retired | IdleCause::Hung => StepKind::CheckDisk,
+            IdleCause::NotMounted => StepKind::MountDisk,
+            IdleCause::Full => StepKind::MakeRoom,
+            IdleCause::Waiting => StepKind::Wait,
+            IdleCause::Refused | IdleCause::Removed => StepKind::Other,
         };
         Advice::first([AdviceStep::new(kind, remedy).of_paths([&self.disk.path])])
     }

@@ -4,7 +4,7 @@
 //! - No step restarts a server, because its memory may hold the last copy of the key.
 //! - Giving up is only the last way, and only if no node that answers has the key.
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_objects::encryption::vault::VaultFault;
 
 use super::steps::Step;
@@ -29,15 +29,15 @@ impl KeyCustody<'_> {
     /// `is_local`: only servers without the key have this fault, while Vault serves another one.
     pub(super) fn on_vault_fault(&self, fault: VaultFault, is_local: bool) -> Advice {
         let remedy = match fault {
-            VaultFault::Sealed => Some(AdviceStep::new("unseal_vault", "unseal Vault")),
+            VaultFault::Sealed => Some(AdviceStep::new(StepKind::UnsealVault, "unseal Vault")),
             VaultFault::Unreachable => Some(AdviceStep::new(
-                "bring_back_vault",
+                StepKind::BringBackVault,
                 "bring Vault back: check it, the network to it and --vault-ca",
             )),
             VaultFault::NoToken => Some(supply_token().followed_by(" once Vault has the transit key")),
             VaultFault::TokenRejected => Some(supply_token().followed_by(", and check its policy")),
             VaultFault::KeyRetired => Some(AdviceStep::new(
-                "lower_min_decryption_version",
+                StepKind::LowerMinDecryptionVersion,
                 "lower `min_decryption_version` of the transit key again",
             )),
             VaultFault::KeyRejected | VaultFault::KeyAbsent if is_local => Some(same_settings()),
@@ -80,7 +80,7 @@ impl KeyCustody<'_> {
 
     /// For servers that lack a key in Vault, although none of their calls has failed. `have_asked`: all have a Vault.
     pub(super) fn on_missing_answer(have_asked: bool) -> Advice {
-        let wait = AdviceStep::new("wait", "wait a few seconds for Vault's first answer");
+        let wait = AdviceStep::new(StepKind::Wait, "wait a few seconds for Vault's first answer");
         Advice::first(have_asked.then_some(wait))
             .otherwise([same_settings()])
             .caution("Keep a backup (`holdfast backup create`), and restart no server that has the key.")
@@ -89,11 +89,11 @@ impl KeyCustody<'_> {
     /// For servers whose file lacks the key.
     pub(super) fn on_missing_file(&self) -> Advice {
         let advice = Advice::first([AdviceStep::new(
-            "restore_key_file",
+            StepKind::RestoreKeyFile,
             "put the key into --master-key-file there",
         )]);
         if self.is_held {
-            let replace = self.at_holder(AdviceStep::run("replace_master_key", REPLACE));
+            let replace = self.at_holder(AdviceStep::run(StepKind::ReplaceMasterKey, REPLACE));
             advice
                 .otherwise([new_key_file(), replace])
                 .caution("Until then, restart no server that has the key.")
@@ -105,10 +105,11 @@ impl KeyCustody<'_> {
 
     /// For nodes that have a Vault which does not wrap the key.
     pub(super) fn on_unused_vault() -> Advice {
-        let replace = AdviceStep::run("replace_master_key", REPLACE).followed_by(" once all servers have the settings");
+        let replace =
+            AdviceStep::run(StepKind::ReplaceMasterKey, REPLACE).followed_by(" once all servers have the settings");
         Advice::first([replace])
             .otherwise([AdviceStep::new(
-                "other",
+                StepKind::Other,
                 "remove the settings for Vault if the key is to stay where it is",
             )])
             .caution("A key in Vault is lost with Vault, so back up Vault, and the cluster (`holdfast backup create`).")
@@ -117,7 +118,7 @@ impl KeyCustody<'_> {
     /// A node that is down gets the new key from Vault at its start, so the replacement need not wait for it.
     fn replace(&self) -> AdviceStep {
         let words = REPLACE.into_iter().chain(self.skip_down());
-        self.at_holder(AdviceStep::run("replace_master_key", words))
+        self.at_holder(AdviceStep::run(StepKind::ReplaceMasterKey, words))
     }
 
     /// Both commands on the master key are refused without this flag while a member is down.
@@ -128,7 +129,7 @@ impl KeyCustody<'_> {
     /// The way that precedes giving up, because nobody knows whether the members that are down have the key.
     fn bring_back(&self) -> Option<AdviceStep> {
         let step = AdviceStep::new(
-            "bring_back",
+            StepKind::BringBack,
             "bring back the nodes that are down, which may have the key",
         );
         (!self.down.is_empty()).then(|| step.of_members(self.down.iter().copied()))
@@ -136,7 +137,7 @@ impl KeyCustody<'_> {
 
     fn give_up(&self) -> AdviceStep {
         let words = ["secret", "give-up", "master-key"].into_iter().chain(self.skip_down());
-        AdviceStep::run("give_up_master_key", words)
+        AdviceStep::run(StepKind::GiveUpMasterKey, words)
     }
 
     /// Sends the step's command to a node that has the key.
@@ -151,37 +152,37 @@ impl KeyCustody<'_> {
 const REPLACE: [&str; 3] = ["secret", "replace", "master-key"];
 
 fn supply_token() -> AdviceStep {
-    AdviceStep::new("supply_token", "put a valid token into --vault-token-file")
+    AdviceStep::new(StepKind::SupplyToken, "put a valid token into --vault-token-file")
 }
 
 fn remove_token_files() -> AdviceStep {
     let text = "remove every token file so that refusals cannot erase the key";
-    AdviceStep::new("remove_token_files", text)
+    AdviceStep::new(StepKind::RemoveTokenFiles, text)
 }
 
 fn new_vault() -> AdviceStep {
-    AdviceStep::new("set_up_vault", "set up a new Vault at the same address")
+    AdviceStep::new(StepKind::SetUpVault, "set up a new Vault at the same address")
 }
 
 fn create_transit_key() -> AdviceStep {
-    AdviceStep::new("set_up_vault", "create the transit engine and its key")
+    AdviceStep::new(StepKind::SetUpVault, "create the transit engine and its key")
 }
 
 fn restore_vault() -> AdviceStep {
     AdviceStep::new(
-        "restore_vault",
+        StepKind::RestoreVault,
         "restore Vault from a backup that has the key's version",
     )
 }
 
 fn same_settings() -> AdviceStep {
     let text = "set --master-key-vault, --vault-mount and --vault-key there as on the other servers";
-    AdviceStep::new("correct_settings", text)
+    AdviceStep::new(StepKind::CorrectSettings, text)
 }
 
 fn new_key_file() -> AdviceStep {
     AdviceStep::new(
-        "write_key_file",
+        StepKind::WriteKeyFile,
         "put a new key on the first line of that file on every server",
     )
 }

@@ -1,6 +1,6 @@
 //! Findings about single members: their state, disk, clock, certificate and version.
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::gossip::CLOCK_OFF_MS;
@@ -190,10 +190,10 @@ impl ClusterHealth<'_> {
         let is_refilling = self.members_up().any(|member| self.lacks_fragments(member));
         if is_refilling || self.absent_members().next().is_some() || !self.idle.is_empty() {
             let text = "first bring back or replace every disk that is out of service, and let all refills end";
-            return Advice::first([AdviceStep::new("bring_back", text)]);
+            return Advice::first([AdviceStep::new(StepKind::BringBack, text)]);
         }
         let restart = Step::RestartGivingUp(vec![name.to_owned()]).into();
-        let rewrite = AdviceStep::new("other", "write the keys that its log names");
+        let rewrite = AdviceStep::new(StepKind::Other, "write the keys that its log names");
         Advice::first([Step::BackUp.into(), restart, rewrite]).caution("Their last conditional write may be lost.")
     }
 

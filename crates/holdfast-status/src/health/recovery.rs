@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::types::advice::Advice;
+use holdfast_client::types::advice::{Advice, StepKind};
 use holdfast_client::types::layout::{ChangeRequest, MemberReplacement};
 use holdfast_core::layout::MemberRole;
 use holdfast_core::registry::N_DEFAULT;
@@ -347,7 +347,7 @@ impl Outage<'_> {
     /// Advises bringing the dead members back, or else copies of their disks.
     fn revival_or_copies(&self) -> Advice {
         let revival = self.revival();
-        let lacks_copies = revival.steps().all(|step| step.kind != "copy_disks");
+        let lacks_copies = revival.steps().all(|step| step.kind != StepKind::CopyDisks);
         revival.otherwise(lacks_copies.then(|| Step::CopyDisks(names(&self.dead))))
     }
 

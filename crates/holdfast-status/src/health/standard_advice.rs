@@ -2,7 +2,7 @@
 //!
 //! Advice on lost or missing data has steps that a program can follow. The rest is one step of the kind `other`.
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_objects::encryption::vault::VaultFault;
 
 use super::FindingKind;
@@ -14,7 +14,7 @@ pub(super) const RUN_RECOVER: &str = "run `holdfast recover`, which proposes the
 
 /// Advice for what the cluster mends by itself.
 pub(super) fn waiting(text: impl Into<String>) -> Advice {
-    Advice::first([AdviceStep::new("wait", text)])
+    Advice::first([AdviceStep::new(StepKind::Wait, text)])
 }
 
 /// Advice for what the cluster should mend by itself within minutes, and a repair mends at once.
@@ -28,42 +28,44 @@ impl FindingKind {
         let by_hand = |kind, text| Advice::first([AdviceStep::new(kind, text)]);
         let text = match self {
             Self::DataLoss | Self::ChunkShort => {
-                let disks = AdviceStep::new("bring_back", "bring back every disk that is out of service");
-                let salvage = AdviceStep::from(Step::SalvageOldDisk).followed_by(" on each removed disk or copy");
+                let disks = AdviceStep::new(StepKind::BringBack, "bring back every disk that is out of service");
                 return Advice::first([disks, Step::Repair.into()])
-                    .otherwise([salvage])
+                    .otherwise([AdviceStep::salvage_old_disks()])
                     .otherwise([Step::RestoreObjects]);
             }
             Self::ExpiryPaused => return Advice::first([Step::ResumeExpiry]),
             Self::NodeDown => {
                 return by_hand(
-                    "bring_back",
+                    StepKind::BringBack,
                     "start the nodes that are down; `holdfast cluster members` has their addresses",
                 );
             }
             Self::DiskFull => {
                 return by_hand(
-                    "make_room",
+                    StepKind::MakeRoom,
                     "enlarge the disk, or delete unneeded objects and run `holdfast cluster free-space`",
                 );
             }
             Self::ChangeStuck => {
-                let room = AdviceStep::new("make_room", "free space on full disks (`holdfast cluster free-space`)");
-                let cancel = AdviceStep::run("cancel", ["cluster", "cancel"]).followed_by(" in step 1");
-                return by_hand("bring_back", "start what is down")
+                let room = AdviceStep::new(
+                    StepKind::MakeRoom,
+                    "free space on full disks (`holdfast cluster free-space`)",
+                );
+                let cancel = AdviceStep::run(StepKind::Cancel, ["cluster", "cancel"]).followed_by(" in step 1");
+                return by_hand(StepKind::BringBack, "start what is down")
                     .otherwise([room])
                     .otherwise([AdviceStep::from(Step::Recover(Purpose::Unsaid)).followed_by(" for what is lost")])
                     .otherwise([cancel]);
             }
             Self::EmptySlots => {
-                let hardware = AdviceStep::new("add_machine", "add a disk or a machine");
-                let convert = AdviceStep::run("convert", ["cluster", "erasure", "auto"]);
+                let hardware = AdviceStep::new(StepKind::AddMachine, "add a disk or a machine");
+                let convert = AdviceStep::run(StepKind::Convert, ["cluster", "erasure", "auto"]);
                 return Advice::first([hardware, Step::Recover(Purpose::Unsaid).into()])
                     .otherwise([convert.followed_by(", which converts to a code with fewer fragments")]);
             }
             Self::FewerNodesThanCopies => {
                 return by_hand(
-                    "add_machine",
+                    StepKind::AddMachine,
                     "add nodes (`holdfast cluster token`): the missing copies follow",
                 );
             }
@@ -72,7 +74,7 @@ impl FindingKind {
             }
             Self::Refilling => return waiting("keep everything running until the data is copied back"),
             Self::Unsalvaged => {
-                let salvage = AdviceStep::run("salvage", ["salvage", "OLD_COPY"]);
+                let salvage = AdviceStep::salvage_of("OLD_COPY", &[]);
                 return Advice::first([salvage.followed_by(" as the status says")]).caution(KEEP_OLD_COPIES);
             }
             Self::CatchingUp => return waiting_or_repair("stop nothing until that is done"),

@@ -3,7 +3,7 @@
 //! The other modules decide which steps to advise, in which order. Only this one says how a step reads and which command
 //! it runs, so the sentence and the fields of `--json` come from one value.
 
-use holdfast_client::types::advice::AdviceStep;
+use holdfast_client::types::advice::{AdviceStep, StepKind};
 
 /// The caution of all advice that may end in giving up (promise P14).
 pub(super) const ERASE_NOTHING: &str = "Erase nothing.";
@@ -27,12 +27,9 @@ pub(super) struct Directories {
 }
 
 impl Directories {
-    fn salvage(self, kind: &'static str, flag: Option<&str>) -> AdviceStep {
-        let paths = self.paths.iter().map(String::as_str);
-        let step = AdviceStep::run(kind, ["salvage"].into_iter().chain(paths).chain(flag));
-        (step.followed_by(&format!(" on {}", self.machine)))
-            .of_members(self.members)
-            .of_paths(self.paths)
+    fn salvage(self, flags: &[&str]) -> AdviceStep {
+        let step = AdviceStep::salvage(&self.paths, flags);
+        (step.followed_by(&format!(" on {}", self.machine))).of_members(self.members)
     }
 }
 
@@ -139,78 +136,75 @@ impl From<Step> for AdviceStep {
     fn from(step: Step) -> Self {
         let by_hand = |kind, text: &str| Self::new(kind, text);
         match step {
-            Step::BringBack(how, names) => Self::new("bring_back", how.text(names.len())).of_members(names),
+            Step::BringBack(how, names) => Self::new(StepKind::BringBack, how.text(names.len())).of_members(names),
             Step::MountData(names) => {
                 let text = "if the data are only not mounted there, mount the disk, and restart the node";
-                by_hand("mount_disk", text).of_members(names)
+                by_hand(StepKind::MountDisk, text).of_members(names)
             }
             Step::CheckHungDisks(names) => {
                 let text =
                     "check the disk and the kernel's log. Holdfast runs there, and serves again once the disk answers";
-                by_hand("check_disk", text).of_members(names)
+                by_hand(StepKind::CheckDisk, text).of_members(names)
             }
             Step::CopyFailedDisks(names) => {
                 let text = match names.len() {
                     1 => "copy what is readable to a new disk (`cp -a`), mount that there, and restart",
                     _ => "copy what is readable to new disks (`cp -a`), mount those there, and restart",
                 };
-                by_hand("copy_disks", text).of_members(names)
+                by_hand(StepKind::CopyDisks, text).of_members(names)
             }
-            Step::Fsck(names) => by_hand("fsck", "try fsck").of_members(names),
-            Step::CopyDisks(names) => by_hand("copy_disks", "copy each disk to a new one").of_members(names),
+            Step::Fsck(names) => by_hand(StepKind::Fsck, "try fsck").of_members(names),
+            Step::CopyDisks(names) => by_hand(StepKind::CopyDisks, "copy each disk to a new one").of_members(names),
             Step::PutNewerDataBack(names) => {
-                by_hand("put_newer_data_back", "put the newer data back if they exist").of_members(names)
+                by_hand(StepKind::PutNewerDataBack, "put the newer data back if they exist").of_members(names)
             }
             Step::Supply(hardware, names) => Self::new(hardware.kind(), hardware.text()).of_members(names),
             Step::AwaitSupply(hardware, names) => {
                 let text = format!("there is nothing to do until you {}", hardware.text());
                 Self::new(hardware.kind(), text).of_members(names)
             }
-            Step::EnlargeWitness => by_hand("make_room", "give the witness more room"),
-            Step::MakeRoomOn(name) => Self::new("make_room", format!("free space on {name}")).of_members([name]),
-            Step::Wait(awaited) => by_hand("wait", awaited.text()),
-            Step::Recover(purpose) => Self::run("recover", ["recover"]).followed_by(purpose.text()),
-            Step::Admit => Self::run("admit", ["recover", "--admit"]),
-            Step::GiveUp => Self::run("give_up", ["recover", "--give-up"]),
-            Step::GiveUpRegistry => Self::run("give_up", ["recover", "--give-up", "--accept-empty-registry"])
+            Step::EnlargeWitness => by_hand(StepKind::MakeRoom, "give the witness more room"),
+            Step::MakeRoomOn(name) => Self::new(StepKind::MakeRoom, format!("free space on {name}")).of_members([name]),
+            Step::Wait(awaited) => by_hand(StepKind::Wait, awaited.text()),
+            Step::Recover(purpose) => Self::run(StepKind::Recover, ["recover"]).followed_by(purpose.text()),
+            Step::Admit => Self::run(StepKind::Admit, ["recover", "--admit"]),
+            Step::GiveUp => Self::run(StepKind::GiveUp, ["recover", "--give-up"]),
+            Step::GiveUpRegistry => Self::run(StepKind::GiveUp, ["recover", "--give-up", "--accept-empty-registry"])
                 .followed_by(", which leaves no bucket and no access key"),
             Step::RestartGivingUp(names) => {
                 let text = format!("restart {} once with `--disk-lost=give-up`", names.join(", "));
-                let mut step = Self::run("start", ["server", "--disk-lost=give-up"]).of_members(names);
+                let mut step = Self::run(StepKind::Start, ["server", "--disk-lost=give-up"]).of_members(names);
                 step.text = text;
                 step
             }
             Step::AddSpares(spares) => {
                 let arguments = ["cluster".to_owned(), "add".to_owned()].into_iter().chain(spares);
-                Self::run("add", arguments).followed_by(", which first shows what changes")
+                Self::run(StepKind::Add, arguments).followed_by(", which first shows what changes")
             }
             Step::BackUp => {
-                let mut step = Self::run("back_up", ["backup", "create", "ARCHIVE", "--key-file", "FILE"]);
+                let mut step = Self::run(StepKind::BackUp, ["backup", "create", "ARCHIVE", "--key-file", "FILE"]);
                 "make a backup".clone_into(&mut step.text);
                 step
             }
-            Step::ResumeExpiry => Self::run("resume_expiry", ["cluster", "resume-expiry"])
+            Step::ResumeExpiry => Self::run(StepKind::ResumeExpiry, ["cluster", "resume-expiry"])
                 .followed_by(" once you have checked the lifecycle rules and locks"),
-            Step::Repair => Self::run("repair", ["repair"]),
-            Step::SalvageOldDisk => Self::run("salvage", ["salvage", "OLD_DISK"]),
-            Step::Mend(path) => Self::run("salvage", ["salvage", &path]).of_paths([path]),
-            Step::SalvageAsLastCopy(data) => data.salvage("salvage_as_last_copy", Some("--as-last-copy")),
-            Step::SalvageOldCopies(copies) => copies.salvage("salvage", None),
-            Step::SalvageDisksOf(names) => Self::from(Step::SalvageOldDisk)
-                .followed_by(" on each old disk that can still be read")
-                .of_members(names),
-            Step::StopServer => by_hand("stop", "stop the server"),
-            Step::StartServer => by_hand("start", "start it again"),
-            Step::StopAll => by_hand("stop", "stop every server"),
-            Step::StartAll => by_hand("start", "start them again"),
-            Step::RestoreObjects => by_hand(
-                "restore_objects",
-                "restore the lost objects from a backup (`holdfast repair` lists them)",
-            ),
-            Step::DeleteObjects => by_hand("delete_objects", "delete them"),
-            Step::RestoreCluster => by_hand("restore_cluster", "restore a backup into a new cluster"),
+            Step::Repair => Self::run(StepKind::Repair, ["repair"]),
+            Step::SalvageOldDisk => Self::salvage_of("OLD_DISK", &[]),
+            Step::Mend(path) => Self::salvage(&[path], &[]),
+            Step::SalvageAsLastCopy(data) => data.salvage(&["--as-last-copy"]),
+            Step::SalvageOldCopies(copies) => copies.salvage(&[]),
+            Step::SalvageDisksOf(names) => Self::salvage_old_disks().of_members(names),
+            Step::StopServer => by_hand(StepKind::Stop, "stop the server"),
+            Step::StartServer => by_hand(StepKind::Start, "start it again"),
+            Step::StopAll => by_hand(StepKind::Stop, "stop every server"),
+            Step::StartAll => by_hand(StepKind::Start, "start them again"),
+            Step::RestoreObjects => {
+                Self::restore_objects("the lost objects").followed_by(" (`holdfast repair` lists them)")
+            }
+            Step::DeleteObjects => by_hand(StepKind::DeleteObjects, "delete them"),
+            Step::RestoreCluster => by_hand(StepKind::RestoreCluster, "restore a backup into a new cluster"),
             Step::RemoveObstacle(obstacle) => Self::new(
-                "other",
+                StepKind::Other,
                 format!("the take-over cannot replace {obstacle}. Remove that obstacle, or mount another disk there"),
             ),
         }
@@ -234,11 +228,11 @@ impl Revival {
 }
 
 impl Hardware {
-    const fn kind(&self) -> &'static str {
+    const fn kind(&self) -> StepKind {
         match self {
-            Self::Machines { .. } => "add_machine",
-            Self::Witness => "add_witness",
-            Self::Disks { .. } => "mount_empty_disk",
+            Self::Machines { .. } => StepKind::AddMachine,
+            Self::Witness => StepKind::AddWitness,
+            Self::Disks { .. } => StepKind::MountEmptyDisk,
         }
     }
 

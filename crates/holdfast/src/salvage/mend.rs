@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_core::node::{Reconciled, is_unstarted, reconcile};
 use holdfast_core::registry::Registry;
 use holdfast_node::clock::unix_ms;
@@ -40,7 +40,7 @@ pub(super) struct MendTask<'a> {
 /// Mends all directories, and prints their reports. One that fails does not hold up the others.
 pub(super) fn run(tasks: &[MendTask<'_>], json: bool) -> Result<(), Failure> {
     if let Some(task) = tasks.iter().find(|task| data_dir::is_in_use(task.data)) {
-        let stop = step_at("stop", "stop it", task.data);
+        let stop = step_at(StepKind::Stop, "stop it", task.data);
         let what = format!("a server is running on {}", task.data.display());
         return Err(Failure::advising(what, Advice::first([stop, repetition(tasks)])));
     }
@@ -131,9 +131,9 @@ impl MendTask<'_> {
 
     fn after_failed_copy(&self, new: &Path, is_disk_full: bool) -> Advice {
         let remedy = if is_disk_full {
-            step_at("make_room", format!("make room in {}", new.display()), new)
+            step_at(StepKind::MakeRoom, format!("make room in {}", new.display()), new)
         } else {
-            step_at("check_disk", format!("check the disk of {}", new.display()), new)
+            step_at(StepKind::CheckDisk, format!("check the disk of {}", new.display()), new)
         };
         Advice::first([remedy, repetition(std::slice::from_ref(self))]).otherwise([self.elsewhere()])
     }
@@ -161,9 +161,11 @@ impl MendTask<'_> {
         };
         let is_disk_full = matches!(error, OpenError::DiskFull { .. });
         let next = match (&error, self.to) {
-            (OpenError::NotADirectory { .. }, _) => {
-                Advice::first([step_at("mount_disk", "mount the disk that has the store", self.data)])
-            }
+            (OpenError::NotADirectory { .. }, _) => Advice::first([step_at(
+                StepKind::MountDisk,
+                "mount the disk that has the store",
+                self.data,
+            )]),
             (OpenError::NewerFormat { .. } | OpenError::Metadata { .. }, _) => open_advice(&error, self.data),
             (_, Some(new)) => self.after_failed_copy(new, is_disk_full),
             (_, None) => Advice::first([self.elsewhere()]),

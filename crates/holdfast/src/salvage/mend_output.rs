@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::print::Printer;
 use holdfast_terminal::wording::amount;
@@ -115,7 +115,7 @@ fn bucket_name(bucket: &BucketLoss) -> String {
 fn next_steps(reports: &[MendReport], last: &MendReport) -> Advice {
     let directories = || reports.iter().map(|report| report.directory.as_str());
     let start = format!("start the server on {}", Vec::from_iter(directories()).join(", "));
-    let start = AdviceStep::new("start", start).of_paths(directories().map(|it| full_path(Path::new(it))));
+    let start = AdviceStep::new(StepKind::Start, start).of_paths(directories().map(|it| full_path(Path::new(it))));
     if reports.iter().any(|report| report.has_peers) {
         return Advice::first([start]).caution(
             "First mend the other machines that the status has named. Their members may have what is lost here. Then \
@@ -130,9 +130,9 @@ fn next_steps(reports: &[MendReport], last: &MendReport) -> Advice {
             .flat_map(bucket_steps),
     );
     let has_losses = reports.iter().any(MendReport::has_losses);
-    steps.extend(has_losses.then(|| AdviceStep::run("repair", ["repair"])));
+    steps.extend(has_losses.then(|| AdviceStep::run(StepKind::Repair, ["repair"])));
     if reports.iter().any(|report| report.is_expiry_paused) {
-        let resume = AdviceStep::run("resume_expiry", ["cluster", "resume-expiry"]);
+        let resume = AdviceStep::run(StepKind::ResumeExpiry, ["cluster", "resume-expiry"]);
         steps.push(resume.followed_by(" once the rules and locks are right"));
     }
     let mut next = Advice::first(steps).caution(if has_losses {
@@ -160,16 +160,16 @@ fn bucket_steps(bucket: &BucketLoss) -> Vec<AdviceStep> {
         (false, false) => None,
     };
     let create = match &bucket.name {
-        Some(name) => AdviceStep::run("create_bucket", ["mb", &format!("hf://{name}")]),
+        Some(name) => AdviceStep::run(StepKind::CreateBucket, ["mb", &format!("hf://{name}")]),
         None => AdviceStep::new(
-            "create_bucket",
+            StepKind::CreateBucket,
             "create the bucket of unknown name under its former name",
         ),
     };
     let enable = flags.map(|[flag, on]| match &bucket.name {
-        Some(name) => AdviceStep::run("enable_versioning", ["bucket", "set", name, flag, on]),
+        Some(name) => AdviceStep::run(StepKind::EnableVersioning, ["bucket", "set", name, flag, on]),
         None => AdviceStep::new(
-            "enable_versioning",
+            StepKind::EnableVersioning,
             format!("give it `holdfast bucket set BUCKET {flag} {on}`"),
         ),
     });

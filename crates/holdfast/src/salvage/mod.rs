@@ -14,7 +14,7 @@ mod progress;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::has_peers;
 use holdfast_store::is_old_copy_name;
@@ -126,7 +126,10 @@ fn runs_elsewhere(data: &Path, identity: &NodeIdentity, rest: &RestArgs) -> Resu
                 cause.what
             );
             let in_place = salvage_step(&[data], &["--as-last-copy"]).followed_by(" if that node is another one");
-            let next = Advice::first([AdviceStep::new("other", cause.advice), salvage_step(&[data], &[])]);
+            let next = Advice::first([
+                AdviceStep::new(StepKind::Other, cause.advice),
+                salvage_step(&[data], &[]),
+            ]);
             Err(Failure::advising(what, next.otherwise([in_place])).exit(Exit::Denied))
         }
         Err(_) => Ok(false),
@@ -149,7 +152,7 @@ fn chosen_tasks<'a>(args: &'a SalvageArgs, directories: &'a [PathBuf]) -> Result
         let copy =
             "copy the directory of a present member with `cp -a`, and start it there: it refills what is damaged";
         let as_old_disks = salvage_step(directories, &[]).followed_by(", which saves what removed members have");
-        let next = Advice::first([step_at("copy_disks", copy, &directories[0])]).otherwise([as_old_disks]);
+        let next = Advice::first([step_at(StepKind::CopyDisks, copy, &directories[0])]).otherwise([as_old_disks]);
         let what = "--to mends one directory, and without --as-last-copy only that of a node without peers";
         return Err(Failure::advising(what, next).exit(Exit::Usage));
     }
@@ -163,7 +166,10 @@ fn chosen_tasks<'a>(args: &'a SalvageArgs, directories: &'a [PathBuf]) -> Result
             let consent = salvage_step(directories, &flags).followed_by(" if you mean that");
             return Err(Failure::advising(warning, Advice::first([consent])).exit(Exit::Usage));
         }
-        let start = AdviceStep::new("start", "start the server instead: it refills itself from sound peers");
+        let start = AdviceStep::new(
+            StepKind::Start,
+            "start the server instead: it refills itself from sound peers",
+        );
         confirm(warning, "").map_err(|failure| failure.with_steps(Advice::first([start])))?;
     }
     Ok(tasks)

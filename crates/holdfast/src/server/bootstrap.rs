@@ -1,6 +1,6 @@
 //! Makes a new node a member of a cluster: it founds one or joins one (rule L7).
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_core::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::{
@@ -153,7 +153,7 @@ pub fn check_no_store(config: &ServerConfig) -> Result<(), Failure> {
     }
     let identity = holdfast_node::identity::directory(&config.data);
     let restore = step_at(
-        "restore_identity",
+        StepKind::RestoreIdentity,
         "restore the identity directory from a backup",
         &identity,
     );
@@ -164,7 +164,7 @@ pub fn check_no_store(config: &ServerConfig) -> Result<(), Failure> {
     Err(Failure::advising(
         format!("{} is missing, though this node has a store", identity.display()),
         Advice::first([restore])
-            .otherwise([AdviceStep::new("other", replace)])
+            .otherwise([AdviceStep::new(StepKind::Other, replace)])
             .otherwise([found]),
     ))
 }

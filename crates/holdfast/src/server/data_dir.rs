@@ -19,7 +19,7 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::has_peers;
 use holdfast_terminal::failure::Failure;
@@ -282,12 +282,16 @@ fn not_writable(path: &Path, error: &std::io::Error) -> Failure {
 
 /// The advice for a failed disk. Copying comes first, because fsck may drop the files that it cannot mend (rule R6).
 fn save_failed_disk(path: &Path) -> Advice {
-    let copy = step_at("copy_disks", "copy what can be read to a new disk (`cp -a`)", path);
+    let copy = step_at(
+        StepKind::CopyDisks,
+        "copy what can be read to a new disk (`cp -a`)",
+        path,
+    );
     let mount = "mount the disk writable if the kernel's log shows no error";
-    Advice::first([copy, AdviceStep::new("start", "start there")])
+    Advice::first([copy, AdviceStep::new(StepKind::Start, "start there")])
         .otherwise([salvage_to_new(path)])
-        .otherwise([step_at("fsck", "try fsck", path)])
-        .otherwise([step_at("mount_disk", mount, path)])
+        .otherwise([step_at(StepKind::Fsck, "try fsck", path)])
+        .otherwise([step_at(StepKind::MountDisk, mount, path)])
 }
 
 #[cfg(test)]

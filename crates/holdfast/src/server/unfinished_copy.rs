@@ -65,7 +65,7 @@ impl UnfinishedCopy {
         );
         match &self.source {
             Some(source) => salvage_step(&[source], &flags),
-            None => AdviceStep::run("salvage", ["salvage", "OLD_DISK"].into_iter().chain(flags)),
+            None => AdviceStep::salvage_of("OLD_DISK", &flags),
         }
     }
 }

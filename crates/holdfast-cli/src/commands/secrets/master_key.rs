@@ -2,7 +2,7 @@
 
 use holdfast_client::Error;
 use holdfast_client::rest::{RestAnswer, RestClient};
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_client::types::recovery::ClusterGuidance;
 use holdfast_client::types::secrets::NewSecret;
 use holdfast_terminal::confirm::confirm;
@@ -60,12 +60,9 @@ pub async fn give_up(rest: &RestClient, skip_down: bool, is_confirmed: bool, out
         Ok(answer) => answer.into_json(),
         Err(error) => return Err(advised(rest, error, &["holdfast", "secret", "give-up", MASTER_KEY]).await),
     };
-    let list = AdviceStep::run("list_lost", ["repair", "--lost"]).followed_by(", which lists its objects");
-    let next = Advice::first([
-        list,
-        AdviceStep::new("restore_objects", "write them again from a backup"),
-    ])
-    .otherwise([AdviceStep::new("delete_objects", "delete them")]);
+    let list = AdviceStep::run(StepKind::ListLost, ["repair", "--lost"]).followed_by(", which lists its objects");
+    let next = Advice::first([list, AdviceStep::restore_objects("them")])
+        .otherwise([AdviceStep::new(StepKind::DeleteObjects, "delete them")]);
     json["next"] = json!(next);
     if !vault_says.is_empty() {
         json["vault"] = json!(vault_says.trim_end());

@@ -1,5 +1,6 @@
 //! Tests of the diagnosis (problem, risk and action), and of the recovery that is proposed for each failure.
 
+use holdfast_client::types::advice::StepKind;
 use holdfast_client::types::drive::Drive;
 use holdfast_core::layout::Half;
 use holdfast_core::types::erasure::Code;
@@ -192,7 +193,7 @@ fn nobody_waits_for_a_refill_that_no_majority_can_confirm() {
     let report = story.report(1);
     (report.is_rolled_back, report.lacks_registry) = (true, Some(true));
     story.proposes(None, "--as-last-copy");
-    assert!(story.diagnosis().advice.steps().all(|step| step.kind != "wait"));
+    assert!(story.diagnosis().advice.steps().all(|step| step.kind != StepKind::Wait));
     story.report(1).lacks_registry = Some(false);
     story.proposes(None, "wait until the refill has ended. Otherwise stop every server");
     story.report(1).is_rolled_back = false;

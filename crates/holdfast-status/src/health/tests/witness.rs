@@ -1,5 +1,6 @@
 //! Tests of the health summary, the room and the recovery of two servers and a witness.
 
+use holdfast_client::types::advice::StepKind;
 use holdfast_client::types::cluster::HealthVerdict::{Degraded, Ok};
 use holdfast_core::layout::LayoutEdit;
 use holdfast_core::types::ids::NodeId;
@@ -396,9 +397,12 @@ fn a_spare_disk_of_the_other_server_replaces_no_server() {
     let ways = story.diagnosis().advice.ways;
     let kinds = Vec::from_iter(
         ways.iter()
-            .map(|way| Vec::from_iter(way.steps.iter().map(|step| &*step.kind))),
+            .map(|way| Vec::from_iter(way.steps.iter().map(|step| step.kind.clone()))),
     );
-    assert_eq!(kinds, [vec!["bring_back"], vec!["add_machine", "recover"]]);
+    assert_eq!(
+        kinds,
+        [vec![StepKind::BringBack], vec![StepKind::AddMachine, StepKind::Recover]]
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use holdfast_client::field;
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_client::types::cluster::{ClusterJson, MemberJson};
 use holdfast_client::types::repair::{HealedJson, Repair, UnhealedKey};
 use holdfast_terminal::failure::{Changes, Exit, Failure};
@@ -280,24 +280,19 @@ fn steps_of(failure: &Failure) -> Advice {
     (failure.next.as_deref().cloned()).unwrap_or_else(|| failure.advice.as_str().into())
 }
 
-fn salvage_step() -> AdviceStep {
-    AdviceStep::run("salvage", ["salvage", "OLD_DISK"])
-        .followed_by(" with all disks that are out of service or removed")
-}
-
 fn advice_on_losses() -> Advice {
-    let restore = AdviceStep::new("restore_objects", "restore what it lists from a backup");
-    Advice::first([salvage_step()])
-        .otherwise([AdviceStep::run("list_lost", ["repair", "--lost"]), restore])
+    let restore = AdviceStep::restore_objects("what it lists");
+    Advice::first([AdviceStep::salvage_old_disks()])
+        .otherwise([AdviceStep::run(StepKind::ListLost, ["repair", "--lost"]), restore])
         .caution("Erase no old disk.")
 }
 
 fn failure_of(sentence: &str, is_unhealed: bool, is_partial: bool, context: &RepairContext) -> Option<Failure> {
     let failure = |advice, state: &str| Failure::advising(sentence, advice).changes(Changes::Partial(state.to_owned()));
-    let again = || AdviceStep::run("repair", ["repair"]).followed_by(" again");
+    let again = || AdviceStep::run(StepKind::Repair, ["repair"]).followed_by(" again");
     if (is_unhealed || is_partial) && !context.full.is_empty() {
         let advice = Advice::first([
-            AdviceStep::new("make_room", "enlarge the full disks or add one"),
+            AdviceStep::new(StepKind::MakeRoom, "enlarge the full disks or add one"),
             again(),
         ])
         .caution("`holdfast cluster status` names any other cause.");
@@ -305,16 +300,16 @@ fn failure_of(sentence: &str, is_unhealed: bool, is_partial: bool, context: &Rep
         return Some(failure.exit(if is_unhealed { Exit::Failed } else { Exit::Partly }));
     }
     if is_unhealed {
-        let bring_back = AdviceStep::new("bring_back", "bring back every disk that may have a good copy");
-        let restore = AdviceStep::new("restore_objects", "restore the keys without a good copy from a backup");
+        let bring_back = AdviceStep::new(StepKind::BringBack, "bring back every disk that may have a good copy");
+        let restore = AdviceStep::restore_objects("the keys without a good copy");
         let advice = Advice::first([bring_back, again()])
-            .otherwise([salvage_step(), again()])
+            .otherwise([AdviceStep::salvage_old_disks(), again()])
             .otherwise([restore]);
         return Some(failure(advice, "all other data is in order"));
     }
     is_partial.then(|| {
         let advice = Advice::first([
-            AdviceStep::new("wait", "do what `holdfast cluster status` says"),
+            AdviceStep::new(StepKind::Wait, "do what `holdfast cluster status` says"),
             again(),
         ]);
         failure(advice, "what could be checked and compared is in order").exit(Exit::Partly)

@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: an old disk may be erased only if nothing is lost, unchecked or left out (rule U1).
 
-use holdfast_client::types::advice::{Advice, AdviceStep};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_core::wire::message::Refusal;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::wording::{amount, some_of};
@@ -18,10 +18,7 @@ impl SalvageReport {
     /// The step of running this salvage again, with further arguments. Only the consent to records is carried over.
     fn again(&self, more: &[&str]) -> AdviceStep {
         let yes = (self.consent.records && !more.contains(&"--yes")).then_some("--yes");
-        let arguments = ["salvage"]
-            .into_iter()
-            .chain(self.directories.iter().map(String::as_str));
-        AdviceStep::run("salvage", arguments.chain(more.iter().copied()).chain(yes)).of_paths(&self.directories)
+        AdviceStep::salvage(&self.directories, &Vec::from_iter(more.iter().copied().chain(yes)))
     }
 
     pub(super) const fn unsettled_piece_count(&self) -> u64 {
@@ -42,8 +39,9 @@ impl SalvageReport {
         let (records, pieces) = (self.unsettled_records.count, self.unsettled_piece_count());
         let unsettled = format!("{} and {}", amount(records, "record"), amount(pieces, "chunk"));
         let after = |kind, text: &str| Advice::first([AdviceStep::new(kind, text), self.again(&[])]);
-        let give_up = AdviceStep::new("wait", "give them up as `holdfast recover` says");
-        let with_members = after("bring_back", "bring the missing members back").otherwise([give_up, self.again(&[])]);
+        let give_up = AdviceStep::new(StepKind::Wait, "give them up as `holdfast recover` says");
+        let with_members =
+            after(StepKind::BringBack, "bring the missing members back").otherwise([give_up, self.again(&[])]);
         let refusals = [&self.unsettled_records, &self.unsettled_bodies, &self.unsettled_chunks];
         Some(match refusals.iter().find_map(|unsettled| unsettled.refusal) {
             _ if self.count(ObjectFinding::Previewed) > 0 => (
@@ -61,18 +59,18 @@ impl SalvageReport {
                     amount(self.count(ObjectFinding::WithoutBucket), "record")
                 ),
                 Advice::first([
-                    AdviceStep::new("create_bucket", "create the buckets above again"),
-                    AdviceStep::new("enable_versioning", "enable versioning where a version is named"),
+                    AdviceStep::new(StepKind::CreateBucket, "create the buckets above again"),
+                    AdviceStep::new(StepKind::EnableVersioning, "enable versioning where a version is named"),
                     self.again(&[]),
                 ]),
             ),
             Some(Refusal::DiskFull) => (
                 format!("the cluster had no room for {unsettled}"),
-                after("make_room", "free space or add a disk"),
+                after(StepKind::MakeRoom, "free space or add a disk"),
             ),
             Some(refusal) => (
                 format!("members have refused {unsettled} ({refusal:?})"),
-                after("wait", "do what `holdfast cluster status` says"),
+                after(StepKind::Wait, "do what `holdfast cluster status` says"),
             ),
             None if records + pieces > 0 => (
                 format!("{unsettled} must wait for members that do not answer"),
@@ -84,7 +82,7 @@ impl SalvageReport {
                     some_of(&self.unlisted_buckets)
                 ),
                 after(
-                    "wait",
+                    StepKind::Wait,
                     "do what `holdfast cluster status` says about missing or damaged members",
                 ),
             ),
@@ -100,10 +98,7 @@ impl SalvageReport {
             (self.again(&["--accept-earlier"])).followed_by(", which puts back the earlier objects above for good");
         Advice::first([further])
             .otherwise((self.count(ObjectFinding::Earlier) > 0).then_some(earlier))
-            .otherwise([AdviceStep::new(
-                "restore_objects",
-                "restore the lost and the incomplete objects above from a backup",
-            )])
+            .otherwise([AdviceStep::restore_objects("the lost and the incomplete objects above")])
     }
 
     /// Adds the ways to end a member's wait for the salvage although objects are left out (rule U3).
@@ -112,11 +107,10 @@ impl SalvageReport {
             return advice;
         }
         let copy_out = "copy out what you need of the objects that are left out, as docs/operate/snapshots.md says";
-        let mut free = self.again(&["--free-left-out"]);
-        free.kind = "free_left_out".into();
+        let free = self.again(&["--free-left-out"]);
         let loss = " once you need none of them: the cluster then deletes their data for good, also of locked ones";
         advice
-            .otherwise([AdviceStep::new("copy_out", copy_out)])
+            .otherwise([AdviceStep::new(StepKind::CopyOut, copy_out)])
             .otherwise([free.followed_by(loss)])
     }
 
@@ -132,16 +126,16 @@ impl SalvageReport {
             None if lost > 0 => (unreadable, self.advice_on_losses(), Exit::Failed),
             None if unchecked > 0 => {
                 let text = "do what `holdfast cluster status` says about missing members or keys";
-                let mut advice = Advice::first([AdviceStep::new("wait", text), self.again(&[])]);
+                let mut advice = Advice::first([AdviceStep::new(StepKind::Wait, text), self.again(&[])]);
                 advice.ways.extend(self.advice_on_losses().ways);
                 (unreadable, advice, Exit::Failed)
             }
             None if undecryptable > 0 => {
-                let supply = AdviceStep::new("other", "if the nodes lack their master key, give it to them");
+                let supply = AdviceStep::new(StepKind::Other, "if the nodes lack their master key, give it to them");
                 let copy_out = "only the old disks have the key: see \"Lost keys\" in docs/operate/damage.md";
                 (
                     format!("the cluster cannot decrypt {}", amount(undecryptable, "record")),
-                    Advice::first([supply, self.again(&[])]).otherwise([AdviceStep::new("other", copy_out)]),
+                    Advice::first([supply, self.again(&[])]).otherwise([AdviceStep::new(StepKind::Other, copy_out)]),
                     Exit::Failed,
                 )
             }
@@ -168,14 +162,17 @@ impl SalvageReport {
 
     pub(super) fn advice_after_success(&self, disks: &[SourceDisk]) -> Advice {
         if let Some(text) = self.reason_to_keep(disks) {
-            return Advice::first([AdviceStep::new("other", text)]);
+            return Advice::first([AdviceStep::new(StepKind::Other, text)]);
         }
         let Some(paths) = &self.erasable else {
-            let wait = AdviceStep::new("wait", "keep the old disks until `holdfast cluster status` is green");
+            let wait = AdviceStep::new(
+                StepKind::Wait,
+                "keep the old disks until `holdfast cluster status` is green",
+            );
             return Advice::first([wait, self.again(&[])])
                 .caution("If the status still names this salvage, do what it says after that.");
         };
         let text = format!("erase {}, which the cluster no longer needs", paths.join(", "));
-        Advice::first((!paths.is_empty()).then(|| AdviceStep::new("erase", text).of_paths(paths)))
+        Advice::first((!paths.is_empty()).then(|| AdviceStep::new(StepKind::Erase, text).of_paths(paths)))
     }
 }
