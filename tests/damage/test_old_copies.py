@@ -4,7 +4,10 @@ import json
 import os
 import random
 import shutil
+import socket
 import subprocess
+import time
+import urllib.parse
 
 import files
 import pytest
@@ -222,6 +225,33 @@ def test_what_is_left_out_can_be_copied_out_as_the_manual_says(new_machine, work
     nodes.give_up()
     assert nodes.keys("removed-by-all") == {"large-orphan"}
     assert nodes.keys("photos") == {"large-old", "deleted-by-all", "conditional", *FORKED}
+
+
+def test_an_old_copy_restarts_although_a_comparison_falls_due_while_it_stops(new_machine, work):
+    """The comparison stayed due, so the timer task never yielded, and its worker polled no socket and no timeout again."""
+    nodes = Nodes(new_machine, work)
+    nodes.start("abc")
+    nodes.a.s3().create_bucket(Bucket="photos")
+    nodes.stop("abc")
+    nodes.snapshot("ab", "old")
+    # One start more than the restored members will make, so that their data are surely the older ones.
+    for _ in range(2):
+        nodes.start("abc")
+        nodes.stop("abc")
+    nodes.restore("ab", "old")
+    nodes.a.variables["TOKIO_WORKER_THREADS"] = "1"
+    nodes.start("ab")
+    link = urllib.parse.urlsplit(nodes.a.s3().generate_presigned_url("put_object", {"Bucket": "photos", "Key": "unfinished"}))
+    with socket.create_connection((link.hostname, link.port), PROGRESS_S_MAX) as upload:
+        head = f"PUT {link.path}?{link.query} HTTP/1.1\r\nHost: {link.netloc}\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n"
+        upload.sendall(head.encode())
+        assert b" 100 " in upload.recv(100)
+        nodes.launch("c")
+        until(lambda: "stopping: no new connections" in nodes.a.logged(), PROGRESS_S_MAX)
+        # The upload holds up the stop for longer than the interval of comparisons.
+        time.sleep(3)
+    until((nodes.data("a") / "store/old-copy-1").exists, 2 * PROGRESS_S_MAX)
+    assert "has not ended in time" not in nodes.a.logged()
 
 
 def lose_every_registry(nodes, flag):

@@ -80,6 +80,8 @@ impl AntiEntropyStep<'_> {
     pub(crate) fn compare_if_due(&mut self) {
         let after_last_body = self.members_after_last_body();
         if !self.disk().trust().is_confirmed() {
+            // A confirmed disk may still prove to be an old copy, and its planned comparison would stay due for ever.
+            self.anti_entropy.next_compare_us = None;
             return;
         }
         after_last_body

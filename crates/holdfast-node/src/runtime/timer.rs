@@ -17,6 +17,8 @@ use super::Inner;
 /// write out and release its memory (twice its `idle_flush_after`), because the
 /// program returns that memory to the system when it hears that the node is idle.
 const IDLE_AFTER_US: u64 = 12_000_000;
+/// The pause after a wake-up that has left its work due. It keeps such a bug in the core from taking a whole thread.
+const STILL_DUE_PAUSE: Duration = Duration::from_millis(1);
 /// The wake-up time that stands for "not set".
 const NEVER: u64 = u64::MAX;
 
@@ -106,6 +108,14 @@ pub(super) async fn run(inner: Weak<Inner>) {
                 node.compare_after_drops();
             }
             node.on_timer();
+            let is_still_due = node.timer.due_us() <= now_us;
+            drop(node);
+            // The task must yield, because its worker may be the only one that polls the sockets and timers.
+            if is_still_due {
+                tokio::time::sleep(STILL_DUE_PAUSE).await;
+            } else {
+                tokio::task::yield_now().await;
+            }
             continue;
         }
         is_idle &= !node.timer.has_activity.load(Ordering::Acquire);

@@ -21,6 +21,7 @@ use crate::dev::DEV_KEY_PREFIX;
 use crate::server::client_limits::ClientLimits;
 use crate::server::service::{self, RunningFrontends};
 use crate::server::signals::Signals;
+use crate::server::stop_deadline::{self, STOP_WITHIN};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::secret_file;
 use join::TokenSource;
@@ -48,6 +49,7 @@ async fn run_gateway(
     seeds: Seeds,
 ) -> Result<(), Failure> {
     let mut signals = Signals::listen()?;
+    stop_deadline::exit_after_signal(config.shutdown_delay + STOP_WITHIN)?;
     info!(version = env!("CARGO_PKG_VERSION"), name = config.name, via = %seeds, "Holdfast gateway starts");
     let source = match (&args.token, &args.token_file) {
         (Some(token), _) => TokenSource::Text(token),

@@ -150,7 +150,7 @@ impl<'a> NodeReporter<'a> {
                 self.link.send(&Report::Opening { code });
             }
             NodeProgress::Closed => self.link.send(&Report::Closed),
-            NodeProgress::Hung(_) => unreachable!("the callback has ended the process"),
+            NodeProgress::Hung(_) | NodeProgress::StopOverdue => unreachable!("the callback has ended the process"),
         }
     }
 

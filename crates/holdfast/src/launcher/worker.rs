@@ -101,6 +101,7 @@ async fn serve(
                 IdleCause::Hung,
                 store_failure(&failure, &data),
             ))),
+            NodeProgress::StopOverdue => hung_link.end(Ending::Restart),
             step => drop(progress_sender.send(step)),
         }),
     };

@@ -27,6 +27,7 @@ pub mod reexec;
 mod secrets;
 pub mod service;
 pub mod signals;
+pub mod stop_deadline;
 pub mod supervisor;
 pub mod unfinished_copy;
 pub mod warnings;
@@ -35,7 +36,7 @@ mod witness;
 pub mod worker;
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use holdfast_api::frontends::{DiskSentinel, Frontends};
@@ -62,6 +63,7 @@ use provisioning::import::StartupImport;
 use provisioning::receipt::ReceiptWatch;
 use service::RunningFrontends;
 use signals::{SignalRequest, Signals};
+use stop_deadline::STOP_WITHIN;
 use worker::{NodeProgress, Worker};
 
 /// The file with the join token, in the data directory of a founder.
@@ -76,6 +78,7 @@ const MAJORITY_WITHIN: Duration = Duration::from_secs(30);
 pub fn run(config: ServerConfig) -> Result<(), Failure> {
     service::run(config, async |config, limits| {
         let mut signals = Signals::listen()?;
+        stop_deadline::exit_after_signal(config.shutdown_delay + STOP_WITHIN)?;
         let listener = ports::open(&config).await?;
         let data_dir = DataDir::open(&config.data)?;
         warnings::log(&config);
@@ -313,7 +316,6 @@ fn runtime_config(
         data_dir,
         worker,
     } = setup;
-    let on_progress = worker.map(|worker| Arc::clone(&worker.on_progress));
     let metadata = metadata::options(config, &identity);
     RuntimeConfig {
         data: data_dir.path().to_owned(),
@@ -342,15 +344,39 @@ fn runtime_config(
             LostDiskAction::GiveUp => LostDiskPolicy::GiveUp,
         }),
         join_secret_file: config.join_secret_file.clone(),
-        on_stop: Box::new(move |why| match (why, &on_progress) {
-            (StopReason::StoreFailed(failure), Some(report)) if failure.is_hung => report(NodeProgress::Hung(failure)),
-            (why, _) => drop(end.send(Some(why))),
-        }),
+        on_stop: Box::new(on_stop(setup, end)),
         on_idle: Box::new(|| {
             // Also releases this thread's memory: it has freed the cache, and is not one of the runtime's workers.
             allocator::release();
             allocator::release_all();
         }),
+    }
+}
+
+/// Passes on why the node stops by itself, and starts the deadline of that stop.
+fn on_stop(setup: NodeSetup<'_>, end: watch::Sender<Option<StopReason>>) -> impl Fn(StopReason) + use<> {
+    let on_progress = setup.worker.map(|worker| Arc::clone(&worker.on_progress));
+    let (disk_timeout, deadline) = (setup.config.disk_timeout, Once::new());
+    move |why| {
+        let within = match (&why, &on_progress) {
+            (StopReason::StoreFailed(failure), Some(report)) if failure.is_hung => {
+                return report(NodeProgress::Hung(failure.clone()));
+            }
+            // These processes stay on purpose, until the disk answers or an operator stops them.
+            (StopReason::StoreFailed(StoreFailure { is_hung: true, .. }) | StopReason::Removed, _) => None,
+            // The process may linger for the disk timeout beside a dead disk.
+            (StopReason::StoreFailed(_), _) => Some(disk_timeout + STOP_WITHIN),
+            _ => Some(STOP_WITHIN),
+        };
+        if let Some(within) = within {
+            let on_progress = on_progress.clone();
+            let restart = move || match on_progress {
+                Some(report) => report(NodeProgress::StopOverdue),
+                None => stop_deadline::restart_or_exit(),
+            };
+            deadline.call_once(|| stop_deadline::end_after(within, restart));
+        }
+        let _ = end.send(Some(why));
     }
 }
 

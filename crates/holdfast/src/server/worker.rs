@@ -33,6 +33,8 @@ pub enum NodeProgress {
     Closed,
     /// The node's disk hangs. Every thread of the runtime may be blocked, so the callback must end the process itself.
     Hung(StoreFailure),
+    /// The node has stopped by itself, and has not ended in time. The callback must end the process for a restart.
+    StopOverdue,
 }
 
 impl Worker {
