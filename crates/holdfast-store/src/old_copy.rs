@@ -15,8 +15,10 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use bytes::Bytes;
+use holdfast_core::node::rows_after_rollback;
 use holdfast_core::types::damage::SCRUB_DUE_KEY;
-use holdfast_core::types::old_copy::{KeptData, ROLLED_BACK_KEY};
+use holdfast_core::types::old_copy::KeptData;
+use holdfast_core::types::storage::Space;
 
 use crate::chunks::meta_row;
 use crate::completions::StoreFailure;
@@ -139,10 +141,11 @@ fn copy_kept_rows(old: &OldStore, new: &RowStore) -> io::Result<()> {
     for space in KeptData::of_old_copy(None).spaces {
         copy_rows(new, KeyspaceId::Space(*space), old.rows(*space, &[]))?;
     }
-    // Marks the new rows as rolled back, and requests a scrub: the damaged chunk index may still list a removed piece,
-    // which only a scrub notices.
-    let marks = [ROLLED_BACK_KEY, SCRUB_DUE_KEY].map(meta_row);
-    new.commit(marks).map_err(StoreFailure::into_io)
+    let first_rows = rows_after_rollback(&|key| old.get(Space::Meta, key)).into_iter();
+    let first_rows = first_rows.map(|(key, row)| (KeyspaceId::Space(Space::Meta), key.to_vec(), Some(row)));
+    // The damaged chunk index may still list a removed piece, which only a scrub notices.
+    new.commit(first_rows.chain([meta_row(SCRUB_DUE_KEY)]))
+        .map_err(StoreFailure::into_io)
 }
 
 pub(crate) fn copy_rows(new: &RowStore, id: KeyspaceId, rows: impl Iterator<Item = (Bytes, Bytes)>) -> io::Result<()> {

@@ -56,7 +56,7 @@ use operations::Operations;
 pub use crate::coordinators::round::RoundStats;
 pub use crate::layout_change::{AutopilotObstacle, MoveStats};
 pub use crate::replica::disk::guarantor::Guarantor;
-pub use crate::replica::disk::refill::{RefillStatus, RefillWaits};
+pub use crate::replica::disk::refill::{RefillStatus, RefillWaits, rows_after_rollback};
 pub use crate::replica::hints::index::Owed;
 pub use crate::replica::layouts::{HandoverStage, stored_layout};
 pub use crate::replica::old_records::OldRecords;
@@ -189,7 +189,10 @@ impl Node {
         dispatch.step.disk_mut().judge_trust();
         dispatch.step.disk_mut().judge_lives();
         dispatch.begin_due_work();
-        dispatch.step.disk_mut().judge_refill();
+        if dispatch.step.disk_mut().judge_refill() {
+            OldRecordsOp::give_up(dispatch.step.replica_mut());
+            dispatch.begin_due_work();
+        }
         track_piece_refill(dispatch.step.replica_mut());
         dispatch.step.anti_entropy_mut().judge_damage();
         drop(dispatch);

@@ -4,19 +4,24 @@
 //! states stay aside. The module `salvage` does the same for the disks of other members (rule R6).
 
 use alloc::boxed::Box;
+use alloc::format;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+use crate::registry::{RegistryEntry, StoredSetting, system_settings};
 use crate::replica::ReplicaLayer;
+use crate::replica::buckets::copy_without_round;
+use crate::replica::disk::refill::is_rolled_back;
 use crate::replica::disk::sync_queue::SyncWaiter;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::moved::PAGE_ROWS_MAX;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::bucket::{Bucket, BucketState};
-use crate::types::ids::NodeId;
-use crate::types::old_copy::{OldRecordsCursor, ROLLED_BACK_KEY};
+use crate::types::ids::{NodeId, SYSTEM_BUCKET, Tick};
+use crate::types::old_copy::{GIVEN_UP_PREFIX, OldRecordsCursor, ROLLED_BACK_KEY};
 use crate::types::place::{Place, after_key};
+use crate::types::record::Record;
 use crate::types::storage::{ReadError, Space, Storage};
 use crate::wire::effect::{Effect, Notice};
 use crate::wire::format::record::decode_row;
@@ -80,6 +85,8 @@ impl OldRecords {
         for (key, row) in &page {
             match read_record(old, key, row) {
                 Err(ReadError::Corrupt) => {}
+                // Rows of the registry would revive revoked keys and deleted buckets.
+                Ok((place, _)) if place.bucket == SYSTEM_BUCKET => {}
                 record => rows.records.push(record?),
             }
         }
@@ -124,9 +131,25 @@ impl OldRecordsOp {
         step.io_mut().spawned.push(Box::new(op));
     }
 
+    /// Begins to give a refill up. The first page is a setting that tells all members of that, as the registry spreads
+    /// (rule U3). It depends on the time alone, so members that write the same one agree without a round.
+    pub(crate) fn give_up(step: &mut ReplicaStep<'_>) {
+        let entry = RegistryEntry::Setting(StoredSetting {
+            name: format!("{GIVEN_UP_PREFIX}{}", step.now().wall_ms),
+            value: Some("".into()),
+        });
+        let place = Place::of(&system_settings(1), &entry.row_key(), step.layout().partition_bits());
+        let copy = copy_without_round(&entry, Record::default(), Tick(1));
+        let mut page = OldRecords::default();
+        page.rows.records.push((place, copy));
+        page.next = is_rolled_back(step.io().storage).then(OldRecordsCursor::default);
+        Self::spawn(step, page);
+    }
+
     fn merge(&mut self, step: &mut ReplicaStep<'_>) {
         // Filter the pre-rollback records at each retry, because a home with complete data may have returned meanwhile.
-        (self.page.rows.records).retain(|(place, _)| step.disk().takes_old_record(place));
+        let is_taken = |place: &Place| place.bucket == SYSTEM_BUCKET || step.disk().takes_old_record(place);
+        self.page.rows.records.retain(|(place, _)| is_taken(place));
         match step.rows_mut().merge_moved(&self.page.rows) {
             Ok(()) => {
                 self.is_merged = true;

@@ -5,13 +5,12 @@
 //! their key. A write of which all rows are lost leaves no trace here.
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::registry::{Registry, RegistryEntry, StoredSetting};
-use crate::replica::buckets::read_entry;
+use crate::replica::buckets::{copy_without_round, read_entry};
 use crate::replica::disk::identity::{DataState, IDENTITY_KEY, Identity};
 use crate::replica::old_records::OldRows;
 use crate::replica::rows::counts::count_key;
@@ -19,15 +18,15 @@ use crate::replica::rows::held::Held;
 use crate::replica::rows::versions::rebuild::corrections;
 use crate::replica::scan_skipping_corruption::END;
 use crate::trusted_time::EXPIRY_PAUSE_SETTING;
-use crate::types::content::{BodyForm, Content, Revision, SiblingKind};
-use crate::types::ids::{BucketId, ObjectKey, Partition, RequestId, SYSTEM_BUCKET, Tick};
+use crate::types::ids::{BucketId, ObjectKey, Partition, SYSTEM_BUCKET, Tick};
 use crate::types::old_copy::{LAST_COPY_KEY, ROLLED_BACK_KEY};
-use crate::types::paxos::{AcceptorState, round_dot, round_tick};
+use crate::types::paxos::{AcceptorState, round_tick};
 use crate::types::place::{BUCKET_PREFIX_BYTES, Place, after_key};
-use crate::types::record::{Record, Sibling};
+use crate::types::record::Record;
 use crate::types::storage::{Batch, ReadError, Space, Storage, Visit};
-use crate::wire::format::record::{bytes_digest, decode_row, encode_row};
-use crate::wire::format::rows::{decode, encode, encode_counts, encode_entry};
+use crate::wire::format::record::{decode_row, encode_row};
+use crate::wire::format::rows::{decode, encode, encode_counts};
+use crate::wire::message::RecordCopy;
 use crate::wire::request::ObjectCount;
 
 /// The most rows that the reconciliation holds in memory at once. A body row has up to 32 KiB.
@@ -163,29 +162,21 @@ fn pause_expiry(
         value: Some(now_ms.to_string().into()),
     });
     let key = entry.row_key();
-    let (place, body) = (Place { key, ..neighbour }, encode_entry(&entry));
+    let place = Place { key, ..neighbour };
     let row = storage.get(Space::Rows, &place.row_key())?;
-    let (local, mut record) = row.and_then(|row| decode_row(row).ok()).unwrap_or_default();
+    let (local, record) = row.and_then(|row| decode_row(row).ok()).unwrap_or_default();
     if let Some(replaced) = record.visible() {
         count.objects -= 1;
         count.bytes -= replaced.content.size;
     }
-    let dot = round_dot(Tick::from_millis(now_ms).max(record.tick_max().next()));
-    let (digest, length) = (bytes_digest(&body).0, body.len() as u32);
-    let content = Content {
-        kind: SiblingKind::Value,
-        size: length.into(),
-        etag: format!("{:032x}", u128::from_be_bytes(digest)),
-        headers: Vec::new(),
-        body: BodyForm::Inline { length, digest },
-        revision: Revision::default(),
-    };
-    count.add(Some(content.size));
-    let (seen, request) = (record.context().clone(), RequestId(u128::from_be_bytes(digest)));
-    record.put(&seen, Sibling { dot, request, content });
+    let tick = Tick::from_millis(now_ms).max(record.tick_max().next());
+    let RecordCopy { record, bodies } = copy_without_round(&entry, record, tick);
+    count.add(record.visible().map(|sibling| sibling.content.size));
     let mut batch = Batch::default();
     batch.put(Space::Rows, place.row_key(), encode_row(local, &record));
-    batch.put(Space::Bodies, place.body_key(dot), body);
+    for (dot, body) in bodies {
+        batch.put(Space::Bodies, place.body_key(dot), body);
+    }
     storage.write(batch);
     Ok(())
 }

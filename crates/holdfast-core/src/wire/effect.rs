@@ -85,8 +85,8 @@ pub enum Notice {
     OldRecordsDelayed(Refusal),
     /// The node was started with the order to give up, and keeps waiting because no registry would remain (rule U4).
     GivingUpRefused,
-    /// A rolled-back disk has been refilled from members that gave up. The runtime must mark its old rows as unsalvaged,
-    /// as it does when the core reads them (rule U3).
+    /// The rows that this disk has set aside are older than a giving up. The runtime must mark them as unsalvaged, as it
+    /// does when the core reads them (rule U3).
     OldRowsNeedSalvage,
     /// No home has an intact copy of a key's record or small body. A layout change goes on without it, but a former home
     /// keeps the last trace of a record (rule U2).

@@ -29,9 +29,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use holdfast_core::node::rows_after_rollback;
 use holdfast_core::types::erasure::{BLOCK_BYTES, PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
-use holdfast_core::types::old_copy::{KeptData, ROLLED_BACK_KEY};
+use holdfast_core::types::old_copy::KeptData;
 use holdfast_core::types::storage::{
     Batch, ChunkHeader, ChunkToken, ChunkWriteError, IndexEntry, PieceSlice, ReadError, ScrubFindings, ScrubRequest,
     Space, Storage, StoredChunk, Visit, WriteSeq,
@@ -138,7 +139,9 @@ impl MemoryStore {
                 batch.put(*space, key.clone(), row.value.clone());
             }
         }
-        batch.put(Space::Meta, ROLLED_BACK_KEY.to_vec(), Bytes::new());
+        for (key, row) in rows_after_rollback(&|key| aside.get_row(Space::Meta, key).ok()?) {
+            batch.put(Space::Meta, key.to_vec(), row);
+        }
         self.apply(batch);
         self.crash_keeping(usize::MAX, 0);
         aside

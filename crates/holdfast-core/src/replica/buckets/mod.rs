@@ -4,7 +4,7 @@
 
 mod registry_rows;
 
-pub(in crate::replica) use registry_rows::read_entry;
+pub(in crate::replica) use registry_rows::{copy_without_round, read_entry};
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;

@@ -3,21 +3,25 @@
 //! While some of those rows are damaged, this node may not know a bucket, or how many homes its keys
 //! have. `anti_entropy/damaged_registry.rs` repairs them.
 
+use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::config::NodeConfig;
-use crate::registry::{Registry, system_settings};
+use crate::registry::{Registry, RegistryEntry, system_settings};
 use crate::registry_history::RegistryHistory;
 use crate::replica::buckets::{Buckets, RegistryCache};
 use crate::replica::step::Step;
-use crate::types::ids::{BucketId, Dot, SYSTEM_BUCKET};
+use crate::types::content::{BodyForm, Content, Revision, SiblingKind};
+use crate::types::ids::{BucketId, Dot, RequestId, SYSTEM_BUCKET, Tick};
+use crate::types::paxos::round_dot;
 use crate::types::place::{Place, after_prefix, shard_prefix};
-use crate::types::record::Record;
+use crate::types::record::{Record, Sibling};
 use crate::types::storage::{ReadError, Space, Storage, Visit};
 use crate::wire::effect::Effect;
-use crate::wire::format::record::decode_row;
-use crate::wire::format::rows::{EntryRow, decode_entry_row};
+use crate::wire::format::record::{bytes_digest, decode_row};
+use crate::wire::format::rows::{EntryRow, decode_entry_row, encode_entry};
+use crate::wire::message::RecordCopy;
 
 impl Buckets<'_> {
     /// Applies a changed row of the system bucket to the registry in memory. The visible sibling's body is read from
@@ -119,4 +123,22 @@ pub(in crate::replica) fn read_entry(key: &[u8], row: &[u8], storage: &dyn Stora
     };
     let body = storage.get(Space::Bodies, &place.body_key(newest.dot)).ok()??;
     decode_entry_row(body).ok().map(|entry| Some((entry, newest.dot)))
+}
+
+/// Writes an entry into a record as a round would, for a node that cannot wait for a majority.
+pub(in crate::replica) fn copy_without_round(entry: &RegistryEntry, mut record: Record, tick: Tick) -> RecordCopy {
+    let (dot, body) = (round_dot(tick), encode_entry(entry));
+    let (digest, length) = (bytes_digest(&body).0, body.len() as u32);
+    let content = Content {
+        kind: SiblingKind::Value,
+        size: length.into(),
+        etag: format!("{:032x}", u128::from_be_bytes(digest)),
+        headers: Vec::new(),
+        body: BodyForm::Inline { length, digest },
+        revision: Revision::default(),
+    };
+    let (seen, request) = (record.context().clone(), RequestId(u128::from_be_bytes(digest)));
+    record.put(&seen, Sibling { dot, request, content });
+    let bodies = Vec::from([(dot, body.into())]);
+    RecordCopy { record, bodies }
 }

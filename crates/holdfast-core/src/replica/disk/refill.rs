@@ -9,15 +9,18 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use bytes::Bytes;
 
 use crate::config::NodeConfig;
 use crate::layout::LayoutStamp;
 use crate::replica::disk::Disk;
+use crate::replica::disk::identity::{DataState, IDENTITY_KEY, Identity};
+use crate::replica::disk::peer_history::HEARD_KEY;
 use crate::replica::step::Step;
 use crate::types::bucket::{BucketState, Copies};
-use crate::types::ids::{NodeId, Partition, SYSTEM_BUCKET};
+use crate::types::ids::{NodeId, Partition};
 use crate::types::member::facts::Trust;
-use crate::types::old_copy::{LAST_COPY_KEY, OldRecordsCursor, ROLLED_BACK_KEY};
+use crate::types::old_copy::{GIVEN_UP_PREFIX, LAST_COPY_KEY, OLD_ROWS_BORN_KEY, OldRecordsCursor, ROLLED_BACK_KEY};
 use crate::types::place::Place;
 use crate::types::storage::{Batch, Space, Storage};
 use crate::wire::effect::{Effect, Notice};
@@ -50,7 +53,8 @@ enum GivingUp {
     No,
     /// An operator has accepted the loss of data that the refill cannot get. That takes effect once it is stuck.
     Ordered,
-    /// The old records are being merged under this layout. A new layout has other homes, so it restarts the merge.
+    /// The giving up is being recorded, and any old records merged, under this layout. A new layout has other homes,
+    /// so it restarts the merge.
     TakingOldRecords(LayoutStamp),
 }
 
@@ -60,6 +64,9 @@ pub(crate) struct RefillState {
     /// The members that were seen refilling since this disk was rolled back. They never count as sound homes.
     /// Otherwise, once one of them had given up, the others would skip their own old records, which may be newer.
     fellows: BTreeSet<NodeId>,
+    /// When the rows that this disk has set aside were created, in Unix milliseconds, or zero if that is unknown. It is
+    /// `None` without such rows, and once the runtime has been told that they need a salvage.
+    old_rows_born_ms: Option<u64>,
     giving_up: GivingUp,
     /// An operator has accepted that giving up leaves no bucket and no access key.
     accepts_empty_registry: bool,
@@ -71,11 +78,32 @@ pub(crate) fn is_rolled_back(storage: &dyn Storage) -> bool {
     storage.get(Space::Meta, ROLLED_BACK_KEY) != Ok(None)
 }
 
+/// The rows of [`Space::Meta`] with which a store begins after it has set its rows aside. `old_row` reads one of those.
+pub fn rows_after_rollback(old_row: &dyn Fn(&[u8]) -> Option<Bytes>) -> Vec<(&'static [u8], Bytes)> {
+    let identity = old_row(IDENTITY_KEY).and_then(|row| Identity::decode(&row).map(|(identity, _)| identity));
+    // Rows that are set aside during a refill have not replaced the ones before them yet.
+    let born_ms = match old_row(ROLLED_BACK_KEY) {
+        Some(_) => old_row(OLD_ROWS_BORN_KEY),
+        None => identity.map(|identity| Bytes::copy_from_slice(&identity.born_ms.to_be_bytes())),
+    };
+    // Damage does not falsify what a disk has heard of the others, and that may be all that exposes their snapshots (rule
+    // S1). An old copy may have heard it in another history (rule U5).
+    let heard = old_row(HEARD_KEY).filter(|_| identity.is_some_and(|identity| identity.disk != DataState::Old));
+    let rows = [
+        (ROLLED_BACK_KEY, Some(Bytes::new())),
+        (OLD_ROWS_BORN_KEY, born_ms),
+        (HEARD_KEY, heard),
+    ];
+    rows.into_iter().filter_map(|(key, row)| Some((key, row?))).collect()
+}
+
 impl RefillState {
     /// Reads the stored refill state of a disk that is refilling.
     pub(super) fn read(config: &NodeConfig, storage: &dyn Storage) -> Self {
         let row = storage.get(Space::Meta, ROLLED_BACK_KEY).ok().flatten();
         let (ids, _) = row.as_deref().unwrap_or_default().as_chunks();
+        let born = storage.get(Space::Meta, OLD_ROWS_BORN_KEY).ok().flatten();
+        let born_ms = born.and_then(|row| row.first_chunk().copied().map(u64::from_be_bytes));
         Self {
             status: RefillStatus {
                 is_rolled_back: is_rolled_back(storage),
@@ -83,6 +111,7 @@ impl RefillState {
                 ..RefillStatus::default()
             },
             fellows: ids.iter().map(|id| NodeId(u64::from_be_bytes(*id))).collect(),
+            old_rows_born_ms: is_rolled_back(storage).then_some(born_ms.unwrap_or(0)),
             giving_up: if config.gives_up_lost_data {
                 GivingUp::Ordered
             } else {
@@ -113,34 +142,52 @@ impl Disk<'_> {
         self.state.has_unsalvaged_rows = exist;
     }
 
-    /// Checks whether this disk's refill has run out of sources, and ends it if an operator has accepted the data loss.
-    pub(crate) fn judge_refill(&mut self) {
+    /// Checks whether this disk's refill has run out of sources. Returns true if it must now be given up, because an
+    /// operator has accepted the data loss.
+    pub(crate) fn judge_refill(&mut self) -> bool {
         if !self.state.trust.is_filling() {
-            return;
+            return false;
         }
         self.note_fellows();
+        self.judge_old_rows();
         let (is_stuck, stamp) = (self.has_exhausted_sources(), self.layout().stamp());
         let (lacks_registry, is_ordered_at_start) = (self.lacks_registry(), self.config().gives_up_lost_data);
         let refill = &mut self.state.refill;
         // A disk without old records has nothing to merge, so an order from the start does not wait until it is stuck.
         let skips_refill = is_ordered_at_start && !refill.status.is_rolled_back;
-        let is_due = skips_refill || is_stuck && refill.giving_up == GivingUp::Ordered;
+        let is_due = match refill.giving_up {
+            GivingUp::No => skips_refill,
+            GivingUp::Ordered => skips_refill || is_stuck,
+            GivingUp::TakingOldRecords(_) => false,
+        };
         let is_refused = is_due && lacks_registry && !refill.accepts_empty_registry;
         refill.status.lacks_registry = lacks_registry;
         refill.status.is_stuck = is_stuck && (is_refused || refill.giving_up == GivingUp::No);
-        if !is_due {
-            return;
-        }
         if is_refused {
             // The order stays, because another member may have a registry, and be giving up at this moment.
             if is_stuck && is_ordered_at_start && !core::mem::replace(&mut refill.has_reported_refusal, true) {
                 self.emit(Effect::Notice(Notice::GivingUpRefused));
             }
-        } else if refill.status.is_rolled_back {
+        } else if is_due {
             refill.giving_up = GivingUp::TakingOldRecords(stamp);
-            self.emit(Effect::ReadOldRecords(OldRecordsCursor::default()));
-        } else {
-            self.end_filling();
+        }
+        is_due && !is_refused
+    }
+
+    /// A member that has given up counts as complete although it may lack writes. So a refill does not replace rows
+    /// that are older than a giving up, wherever and whenever that has happened (rule U3).
+    fn judge_old_rows(&mut self) {
+        let Some(born_ms) = self.state.refill.old_rows_born_ms else {
+            return;
+        };
+        let is_later = |name: &str| {
+            name[GIVEN_UP_PREFIX.len()..]
+                .parse()
+                .is_ok_and(|at_ms: u64| at_ms >= born_ms)
+        };
+        if (self.buckets().registry().settings(GIVEN_UP_PREFIX)).any(|(name, _)| is_later(name)) {
+            self.state.refill.old_rows_born_ms = None;
+            self.emit(Effect::Notice(Notice::OldRowsNeedSalvage));
         }
     }
 
@@ -148,14 +195,6 @@ impl Disk<'_> {
     fn lacks_registry(&self) -> bool {
         let is_sound = |node| self.trust_of(node) == Some(Trust::Sound);
         self.buckets().registry().is_empty() && !self.others_up().any(is_sound)
-    }
-
-    /// Whether this disk was rolled back, and fewer than `needed` of the other `homes` have been complete ever since.
-    /// Its refill can then end only because another member has given up, so its old rows may hold last copies (rule U3).
-    pub(super) fn depends_on_fellows(&self, homes: &[NodeId], needed: usize) -> bool {
-        let refill = &self.state.refill;
-        let sound = (homes.iter()).filter(|home| **home != self.me() && !refill.fellows.contains(home));
-        refill.status.is_rolled_back && homes.contains(&self.me()) && sound.count() < needed
     }
 
     fn others_up(&self) -> impl Iterator<Item = NodeId> {
@@ -195,12 +234,10 @@ impl Disk<'_> {
             && !homes().any(|home| self.state.trust.has_copied(home) && !refill.fellows.contains(&home))
     }
 
-    /// Whether a record from before the rollback may be merged. Rows of the registry never are, because they would
-    /// revive revoked keys and deleted buckets.
+    /// Whether a record from before the rollback may be merged.
     pub(in crate::replica) fn takes_old_record(&self, place: &Place) -> bool {
         let bucket = self.buckets().registry().bucket_by_id(place.bucket);
         self.state.refill.giving_up == GivingUp::TakingOldRecords(self.layout().stamp())
-            && place.bucket != SYSTEM_BUCKET
             && bucket.is_some_and(|bucket| bucket.state != BucketState::Deleted)
             && self.lacks_sound_home(place.partition, self.buckets().copies_of(place.bucket))
     }
@@ -227,11 +264,13 @@ impl Disk<'_> {
     }
 
     pub(super) fn forget_refill(&mut self) {
+        self.judge_old_rows();
         let status = core::mem::take(&mut self.state.refill).status;
         if status.is_rolled_back || status.is_last_copy {
             let mut batch = Batch::default();
-            batch.remove(Space::Meta, LAST_COPY_KEY.to_vec());
-            batch.remove(Space::Meta, ROLLED_BACK_KEY.to_vec());
+            for key in [LAST_COPY_KEY, ROLLED_BACK_KEY, OLD_ROWS_BORN_KEY] {
+                batch.remove(Space::Meta, key.to_vec());
+            }
             self.write_changes(batch);
         }
     }

@@ -294,6 +294,37 @@ fn old_rows_need_a_salvage_if_the_refill_has_ended_only_because_another_member_g
     }
 }
 
+/// A member that set its rows aside later has refilled from those that gave up, although it had more than they.
+#[test]
+fn old_rows_need_a_salvage_only_if_they_are_older_than_a_giving_up() {
+    let (mut cluster, [a, b, c, d]) = four_nodes_with_bucket(None);
+    let snapshots = take_snapshots(&mut cluster, &[a, b, c]);
+    roll_back(&mut cluster, snapshots);
+    give_up(&mut cluster, &[a, b, c]);
+    for is_older in [true, false] {
+        cluster.notices.clear();
+        let snapshots = take_snapshots(&mut cluster, &[d]);
+        roll_back(&mut cluster, snapshots);
+        assert_eq!(cluster.nodes[d].0.trust(), Trust::Sound);
+        assert_eq!(cluster.notices.contains(&Notice::OldRowsNeedSalvage), is_older);
+    }
+}
+
+/// The member forgot the later start with its damaged rows, and then refilled from the snapshot (rule S1).
+#[test]
+fn a_member_that_sets_damaged_rows_aside_still_exposes_a_snapshot() {
+    let (mut cluster, [a, b, c, d]) = four_nodes_with_bucket(None);
+    let (_, snapshot) = take_snapshots(&mut cluster, &[a]).remove(0);
+    cluster.wipe(c, true);
+    cluster.wipe(d, true);
+    cluster.nodes[b].1.set_rows_aside(KeptData::of_old_copy(None));
+    cluster.isolate(a);
+    cluster.restart_as(b, true);
+    cluster.nodes[a].1 = snapshot;
+    cluster.restart(a);
+    assert!(cluster.put_aside.contains(&a));
+}
+
 /// No member can repair that piece (rule R5).
 #[test]
 fn the_sweep_ends_the_damage_of_a_rotten_piece_of_a_deleted_object() {
