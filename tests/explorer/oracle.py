@@ -4,6 +4,7 @@ Every function here is pure, and raises a `Violation` of one of these kinds. `te
 """
 
 import json
+from collections import Counter
 from dataclasses import dataclass, field
 from datetime import datetime
 
@@ -74,8 +75,21 @@ class Told:
         return not isinstance(state, Unreadable) and any(self.covers(ledger.last(cause)) for cause in causes)
 
 
+def can_expose(restored, starts):
+    """Whether a member with later data has started while a restored one was still in its first run (rule S1).
+
+    `starts` has the members of each start since the restore, at which no other member was running.
+    """
+    counts = Counter()
+    for members in starts:
+        counts.update(members)
+        if members - restored:
+            return any(counts[member] <= 1 for member in restored)
+    return False
+
+
 def excuse(ledger, subject, state, told, restored, spared):
-    """`restored` has the subjects whose last copy a snapshot has replaced, and `spared` those on a disk that no step has struck."""
+    """`restored` has the subjects that a snapshot has undone unnoticeably, and `spared` those on a disk that no step has struck."""
     if isinstance(state, Unreadable):
         return None
     bucket = Subject("bucket", subject.bucket)

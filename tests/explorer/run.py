@@ -71,6 +71,8 @@ class Run:
         self.follower, self.ledger, self.last_status = Follower(self), Ledger(), None
         # The subjects whose last copy a snapshot has replaced, and the members whose data a step has harmed.
         self.restored, self.struck, self.has_reduced = set(), set(), False
+        # A restore while all other members were away: the restored members, the number of earlier starts, and what only the others have.
+        self.fork = None
         # The last reads. One that fails as it did then is not tried again.
         self.seen = {}
         # What has happened in this run, for the tally.
@@ -107,8 +109,19 @@ class Run:
             # The snapshot also replaces the damage of earlier steps, by which their losses could have been noticed.
             hides_all = self.struck <= set(step.words)
             self.restored |= {subject for subject in self.ledger if self.ledger.last(subject).is_destroyed} if hides_all else destroyed
+            self.note_fork(set(step.words).intersection(self.world.snapshots, self.world.present()))
         self.struck.update(step.words)
         self.log(f"destroys the last record of {len(destroyed)} subjects")
+
+    def note_fork(self, restored):
+        world = self.world
+        if set(world.present()) <= restored | world.stopped:
+            kept = self.evidence.with_record(self.ledger, list(map(world.place, restored)))
+            self.fork = restored, len(world.starts), self.evidence.with_record(self.ledger, self.directories()) - kept
+
+    def undone_unnoticeably(self):
+        members, start_count, elsewhere = self.fork or (set(), 0, set())
+        return self.restored if oracle.can_expose(members, self.world.starts[start_count:]) else self.restored | elsewhere
 
     def join(self, host, is_witness=False):
         if token := self.shell.token():
@@ -185,7 +198,7 @@ class Run:
             self.counts.update([f"ending: {ending}", *["interrupted"] * self.shell.has_interrupted])
             if seen is not None:
                 self.counts.update(["something is lost"] * bool(self.ledger.wrong(seen)))
-                self.counts.update(oracle.check_losses(self.ledger, seen, self.told, self.restored, spared))
+                self.counts.update(oracle.check_losses(self.ledger, seen, self.told, self.undone_unnoticeably(), spared))
                 self.check_erased(seen)
         finally:
             self.world.close()

@@ -88,6 +88,14 @@ def test_the_limits_excuse_only_what_a_step_has_destroyed(ledger):
             oracle.check_losses(ledger, seen, told, spared={BUCKET})
 
 
+def test_only_a_restart_or_a_lasting_absence_hides_a_restored_majority():
+    a, b, c = ({name} for name in "abc")
+    assert oracle.can_expose(a | b, [a, b, c])
+    assert oracle.can_expose(a | b, [a, b, a, c])
+    assert not oracle.can_expose(a | b, [a, b])
+    assert not oracle.can_expose(a | b, [a, b, a | b | c])
+
+
 def test_a_false_status_is_seen(ledger):
     for is_green, seen in ((True, RIGHT), (False, RIGHT | {KEPT: BROKEN})):
         oracle.check_status(is_green, ledger, seen)

@@ -27,6 +27,10 @@ STORIES = [
     pytest.param("three-nodes 1004: rot-body c; wipe a b; rot-record c", marks=SOAK),
     # The same on a member that was salvaged as the last copy, and that no majority could confirm.
     pytest.param("three-nodes 1040: stop a b; zero-journal c; lose a b", marks=SOAK),
+    # The first node set its damaged rows aside after the others had given up, and they looked erasable.
+    pytest.param("one-node 2080: rot-body a; grow d e; zero-journal d e; interrupt 1 85", marks=SOAK),
+    # The member that knew of the later history forgot it with its damaged rows, so nobody noticed the snapshots.
+    pytest.param("three-nodes 1046: snapshot a c; stop b; flip-journal b; restore a c", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.
     "one-node 3: zero-journal a; interrupt 1 30",
 ]

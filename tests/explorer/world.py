@@ -50,6 +50,8 @@ class World:
             self.add_machine(host, [member for member in shape.members() if host_of(member) == host])
         # The members that an operator can bring back, and those that have left for good.
         self.stopped, self.gone = set(), set()
+        # The members of each start, in order.
+        self.starts = []
         # The latest snapshot of each member, the disks of lost machines, and what the operator was told to erase.
         self.snapshots, self.shelf, self.erased = {}, [], []
         # Further steps of a story by their verbs, as `function(run, step)`, and of an operator by their kinds, as in `hands.py`.
@@ -106,6 +108,7 @@ class World:
 
     def launch(self, host, *flags):
         self.stopped.discard(host)
+        self.starts.append(set(self.members_of(host)) - self.stopped - self.gone)
         self.machines[host].launch([self.paths[member] for member in self.members_of(host)], *self.flags(host), *flags)
 
     def shut_down(self, host):
@@ -158,15 +161,17 @@ class World:
         self.stopped.add(member)
 
     def bring_back(self, members):
-        # A running launcher would try a disk's path again only after a minute.
-        with self.switched_off(list(filter(self.is_disk, members))):
-            for member in sorted(members):
-                if self.is_disk(member):
-                    self.paths[member].unlink()
-                    self.place(member).rename(self.paths[member])
-                    self.stopped.remove(member)
-                else:
-                    self.launch(member)
+        disks = set(filter(self.is_disk, members))
+        for disk in disks:
+            self.paths[disk].unlink()
+            self.place(disk).rename(self.paths[disk])
+            self.stopped.remove(disk)
+        for host in filter(self.runs, set(map(host_of, disks))):
+            # Without the signal, the launcher would try the paths again only after a minute.
+            self.machines[host].launcher.send_signal(signal.SIGHUP)
+            self.starts.append(disks)
+        for member in sorted(set(members) - disks):
+            self.launch(member)
         self.wait_until_ready()
 
     def shelve(self, member):
