@@ -48,6 +48,9 @@ pub(crate) struct ReadRepairOp {
     answered: Vec<NodeId>,
     /// The other homes that have answered that their copy of the key is damaged.
     damaged: Vec<NodeId>,
+    /// The records of those damaged homes that have lost only bodies. They are asked for only if this node's copy is
+    /// damaged too, and are not merged, because a record must travel with its bodies (rule D3).
+    remains: Vec<(NodeId, Record)>,
     /// Homes that were sent the merged record and have not confirmed it.
     sent: Vec<NodeId>,
     /// The read repair has sent the merged record to a home, or has replaced this node's damaged copy.
@@ -88,6 +91,7 @@ impl ReadRepairOp {
             own_remains: None,
             answered: Vec::new(),
             damaged: Vec::new(),
+            remains: Vec::new(),
             sent: Vec::new(),
             has_written: false,
             is_partial: false,
@@ -107,6 +111,19 @@ impl ReadRepairOp {
             }
         }
         self.copies.push((node, record));
+    }
+
+    fn ask(&mut self, step: &mut AntiEntropyStep<'_>, home: NodeId, bodies: WantedBodies) {
+        let message = Message::Read {
+            op: self.id,
+            place: self.place.clone(),
+            known: None,
+            bodies,
+            to_merge: true,
+            versions: None,
+        };
+        step.send(home, message, About::default());
+        self.waiting.push(home);
     }
 
     fn judge(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
@@ -235,9 +252,13 @@ impl ReadRepairOp {
         if !is_known || step.replica_mut().write_over_damage(&self.place, copy).is_err() {
             return false;
         }
-        // An acknowledged write is on two homes. If only bodies are damaged here, this home still knows its record.
-        if self.damaged.len() + usize::from(self.own_remains.is_none()) > 1 {
-            let nodes = core::mem::take(&mut self.damaged);
+        // An acknowledged write is on two homes. If only bodies are damaged here, this home still knows its record. Nor
+        // can another home have lost a write if the intact copies cover its record.
+        let is_covered = |node: &NodeId| {
+            (self.remains.iter()).any(|(home, record)| home == node && copy.record.context().includes(record.context()))
+        };
+        let nodes = Vec::from_iter(self.damaged.iter().copied().filter(|node| !is_covered(node)));
+        if nodes.len() + usize::from(self.own_remains.is_none()) > 1 {
             let of = self.place.object_key();
             step.anti_entropy.copies_lost += 1;
             step.tell(ClusterEvent::CopiesLost { of, nodes });
@@ -329,17 +350,7 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
                     }
                 }
             } else if step.is_up(home) {
-                let place = self.place.clone();
-                let message = Message::Read {
-                    op: self.id,
-                    place,
-                    known: None,
-                    bodies: WantedBodies::All,
-                    to_merge: true,
-                    versions: None,
-                };
-                step.send(home, message, About::default());
-                self.waiting.push(home);
+                self.ask(step, home, WantedBodies::All);
             }
         }
         if self.is_own_damaged {
@@ -356,6 +367,10 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
             Message::ReadReply { result, .. } if self.waiting.contains(&from) => {
                 self.waiting.retain(|node| *node != from);
                 match result {
+                    Ok(ReadResult::Copy(copy)) if self.damaged.contains(&from) => {
+                        self.remains.push((from, copy.record))
+                    }
+                    _ if self.damaged.contains(&from) => {}
                     Ok(ReadResult::Copy(copy))
                         if refuse_future_ticks(step.replica(), from, &self.place, &copy.record).is_err() =>
                     {
@@ -370,7 +385,12 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
                         self.add(from, Record::new(), Vec::new());
                     }
                     // A home with a damaged copy repairs that copy itself, and contributes nothing to the merge.
-                    Err(Refusal::Damaged) => self.damaged.push(from),
+                    Err(Refusal::Damaged) => {
+                        self.damaged.push(from);
+                        if self.is_own_damaged {
+                            self.ask(step, from, WantedBodies::None);
+                        }
+                    }
                     Ok(ReadResult::Versions(_) | ReadResult::Recalled(_)) | Err(_) => self.is_partial = true,
                 }
                 self.judge(step)

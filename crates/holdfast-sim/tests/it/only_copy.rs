@@ -433,6 +433,20 @@ fn a_get_that_fails_for_damage_has_the_homes_repair_their_copies() {
     assert!(!cluster.events.iter().any(is_loss));
 }
 
+/// The other homes had lost only bodies, but counted as having lost their records. So the status reported a loss until
+/// the next restart, although every object was whole.
+#[test]
+fn damaged_bodies_that_an_intact_copy_mends_are_no_loss() {
+    let mut cluster = filled(3, 0, None);
+    rot(&mut cluster, 0, Space::Rows, is_k0);
+    rot(&mut cluster, 1, Space::Bodies, is_k0);
+    are_readable(&mut cluster, 0, &["k0"]);
+    cluster.pass_ms(1_000);
+    assert!((0..3).all(|at| are_readable(&mut cluster, at, &["k0"])));
+    let is_loss = |event: &ClusterEvent| matches!(event, ClusterEvent::CopiesLost { .. });
+    assert!(!cluster.events.iter().any(is_loss));
+}
+
 /// The new home's index had no references to the version's parts, so the sweep took its intact chunks for garbage.
 #[test]
 fn the_chunks_of_a_version_without_its_manifest_stay_until_it_is_removed() {
