@@ -69,6 +69,8 @@ pub async fn create(
             require_same_cluster(archive, earlier.backups.last(), &settings)?;
         }
         let mut summary = empty_summary(&settings, options);
+        // A salvage during the backup may add records to pages that are already read, so this is asked first.
+        let unsalvaged = unsalvaged_rows(nodes).await;
         let copier = BodyCopier::new(archive, nodes, progress);
         let mut cut_short = Vec::new();
         let save_all = async {
@@ -78,6 +80,7 @@ pub async fn create(
                 summary.gaps.extend(saved.gaps);
                 cut_short.extend(saved.is_cut_short.then_some(&listed.name));
             }
+            summary.gaps.extend(unsalvaged.or(unsalvaged_rows(nodes).await));
             let last = read_settings(nodes).await?;
             // Prefers the fingerprints from the start of the backup: if an encryption key was replaced meanwhile, the
             // backup may have bodies of the first key.
@@ -182,6 +185,22 @@ async fn read_settings(nodes: &ClusterNodes) -> Result<RestAnswer<BackupSettings
         |settings| settings.gaps.is_empty(),
     );
     settings.await
+}
+
+/// The gap for rows that members have set aside. No listing shows them, although they may be acknowledged (rule U3).
+async fn unsalvaged_rows(nodes: &ClusterNodes) -> Option<String> {
+    match nodes.ask(ANSWER_TIMEOUT, async |node| node.cluster().await).await {
+        Ok(cluster) => {
+            let finding = cluster.findings.iter().find(|finding| finding.kind == "unsalvaged")?;
+            Some(format!(
+                "writes may be missing. {}",
+                finding.message.trim_end_matches('.')
+            ))
+        }
+        Err(error) => Some(format!(
+            "the status cannot say whether old records wait for a salvage: {error}"
+        )),
+    }
 }
 
 fn chosen_buckets<'a>(settings: &'a BackupSettings, options: &BackupOptions) -> Result<Vec<&'a BackupBucket>, Error> {

@@ -154,10 +154,13 @@ pub async fn run(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     Err(failure.changes(Changes::Partial("all that it has is restored".into())))
 }
 
-/// The backup's gaps in `buckets`, or all gaps if none is named. A gap's text begins with its bucket's name.
+/// The backup's gaps in `buckets`, or all gaps if none is named. A gap's text begins with its bucket's name. One that
+/// begins with several words concerns the whole cluster.
 fn gaps_of<'a>(backup: &'a BackupSummary, buckets: &[String]) -> Vec<&'a String> {
-    let is_of = |gap: &str, bucket: &String| gap.split([':', '/']).next() == Some(bucket);
-    let concerns = |gap: &&String| buckets.is_empty() || buckets.iter().any(|bucket| is_of(gap, bucket));
+    let concerns = |gap: &&String| {
+        let subject = gap.split([':', '/']).next().unwrap_or_default();
+        buckets.is_empty() || subject.contains(' ') || buckets.iter().any(|bucket| bucket == subject)
+    };
     backup.gaps.iter().filter(concerns).collect()
 }
 
