@@ -64,7 +64,19 @@ pub struct RecoverArgs {
     pub rest: RestArgs,
 }
 
-pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
+pub async fn run(args: RecoverArgs, json: bool) -> Result<(), Failure> {
+    let mut done = None;
+    let ended = take_steps(args, json, &mut done).await;
+    ended.map_err(|failure| match done {
+        Some(done) if failure.changes == Changes::None && !failure.what.is_empty() => {
+            failure.changes(Changes::Partial(done.to_owned()))
+        }
+        _ => failure,
+    })
+}
+
+/// Keeps in `done` what the cluster has accepted, because a later refusal or error knows only of its own request.
+async fn take_steps(mut args: RecoverArgs, json: bool, done: &mut Option<&'static str>) -> Result<(), Failure> {
     let (rest, mut out) = (args.rest.client()?, Printer::for_changes(json));
     note_mount_delay(&rest, json).await;
     let mut proposals = 0;
@@ -113,6 +125,7 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
             Ok(_) if admits => {
                 // Clears `--admit`, which must not also admit a node that asks later.
                 args.admit = false;
+                *done = Some("the node was admitted, and has the keys of the cluster; it has not taken its place yet");
                 await_admitted(&rest, &proposal.id, json).await?;
             }
             Ok(applied) => break (before, applied, proposal.step.clone(), proposal.afterwards.clone()),
@@ -124,6 +137,7 @@ pub async fn run(mut args: RecoverArgs, json: bool) -> Result<(), Failure> {
             Err(error) => return Err(error.into()),
         }
     };
+    *done = Some("the recovery has begun");
     let text = if args.no_wait {
         "The recovery has begun. Follow it with `holdfast cluster status`.".to_owned()
     } else if step == SINGLE_COPIES_STEP {
