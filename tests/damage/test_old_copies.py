@@ -193,6 +193,10 @@ def test_only_a_consent_of_its_own_frees_what_is_left_out(new_machine, work):
     nodes.a.s3().create_bucket(Bucket="made-by-two")
     nodes.a.wait_for(nodes.a.findings, lambda findings: "refilling" not in findings)
     copies = {host: str(nodes.data(host) / "store/old-copy-1") for host in "ab"}
+    nodes.run("backup", "key", work / "backup.key")
+    backup = ("backup", "create", work / "archive", "--key-file", work / "backup.key")
+    code, (summary, _) = nodes.run(*backup)
+    assert code == 6 and any("not salvaged" in gap for gap in summary["gaps"]), "the backup lacks what only the old rows have"
     for host, copy in copies.items():
         code, lines = nodes.run("salvage", copy, "--yes")
         assert code == 6 and "removed-by-all/large-orphan" in found(lines, "withheld")
@@ -203,9 +207,32 @@ def test_only_a_consent_of_its_own_frees_what_is_left_out(new_machine, work):
 
         code, [refusal] = nodes.run("cluster", "drain", host, "--yes")
         assert code == 1 and f"`holdfast salvage {copy}` on {host}" in refusal["error"]
+        assert [copy] in (step["paths"] for step in steps_of(refusal["next"], "salvage"))
         assert nodes.run(*free["command"][1:])[0] == 0
         assert nodes.run("cluster", "drain", host, "--dry-run")[0] == 0
     nodes.await_green()
+    assert nodes.run(*backup)[0] == 0
+
+
+def test_an_admission_is_advised_only_when_it_is_next_and_is_not_denied_afterwards(new_machine, work):
+    """`--details` advised `--admit` without a majority. After an admission, `recover` said that nothing was changed."""
+    nodes = Nodes(new_machine, work)
+    nodes.start("abc")
+    nodes.a.s3().create_bucket(Bucket="photos")
+    # The only copy of some keys is on b, so its successor takes its place only with --give-up.
+    nodes.a.holdfast("cluster", "copies", "photos", "1", "--yes")
+    nodes.stop("bc")
+    shutil.rmtree(nodes.data("b"))
+    nodes.launch("b")
+
+    def advice_on_b():
+        return next((one["next"] for one in nodes.a.status()["findings"] if "runs with an empty disk" in one["message"]), None)
+
+    assert not steps_of(nodes.a.wait_for(advice_on_b, bool), "admit")
+    nodes.launch("c")
+    (admit,) = steps_of(nodes.a.wait_for(advice_on_b, lambda advice: advice and steps_of(advice, "admit")), "admit")
+    code, (*_, refusal) = nodes.run(*admit["command"][1:], "--yes")
+    assert code == 2 and "was admitted" in refusal["state"] and steps_of(refusal["next"], "give_up")
 
 
 @pytest.mark.parametrize("has_device", [False, True])

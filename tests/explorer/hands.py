@@ -38,8 +38,10 @@ def bring_back(run, step):
 
 
 def mount_disk(run, step):
-    is_unplugged = run.world.stopped.intersection(members_in(run.world, step) or filter(run.world.is_disk, run.world.stopped))
-    return bring_back(run, step) if is_unplugged else None
+    """That also works while the disk's server refuses to start."""
+    world = run.world
+    unplugged = world.stopped.intersection(members_in(world, step) or filter(world.is_disk, world.stopped))
+    return (lambda: world.bring_back(unplugged)) if unplugged else None
 
 
 def mount_empty_disk(run, step):

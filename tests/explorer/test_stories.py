@@ -31,6 +31,10 @@ STORIES = [
     pytest.param("one-node 2080: rot-body a; grow d e; zero-journal d e; interrupt 1 85", marks=SOAK),
     # The member that knew of the later history forgot it with its damaged rows, so nobody noticed the snapshots.
     pytest.param("three-nodes 1046: snapshot a c; stop b; flip-journal b; restore a c", marks=SOAK),
+    # A machine without any of its disks was told to correct --data, and that it started for the first time.
+    pytest.param("six-disks 2129: stop a-d4 a-d6; swap a-d1 a-d2 a-d3 a-d5", marks=SOAK),
+    # The status advised a restore after a salvage had mended every object.
+    pytest.param("six-disks 2196: stop a-d2 a-d4; rot-body a-d1 a-d3 a-d5 a-d6; lose a-d2 a-d4", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.
     "one-node 3: zero-journal a; interrupt 1 30",
 ]

@@ -170,7 +170,8 @@ class World:
             # Without the signal, the launcher would try the paths again only after a minute.
             self.machines[host].launcher.send_signal(signal.SIGHUP)
             self.starts.append(disks)
-        for member in sorted(set(members) - disks):
+        # A server that has refused to start without these disks is started again.
+        for member in sorted((set(members) - disks) | set(self.ended()).intersection(map(host_of, disks))):
             self.launch(member)
         self.wait_until_ready()
 

@@ -1674,6 +1674,7 @@ class Finding(TypedDict):
     kind: FindingKind
     level: Literal["good", "watch", "alarm"]
     message: str
+    next: NotRequired[Advice]
     what_to_do: str
 
 

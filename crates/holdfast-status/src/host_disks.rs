@@ -5,9 +5,12 @@
 
 use std::path::PathBuf;
 
+use holdfast_client::types::advice::{Advice, AdviceStep, AdviceWay, StepKind};
 use holdfast_client::types::drive::Drive;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+
+use crate::wording::join_names;
 
 /// The data directories of this server's host.
 #[derive(Clone, Default, Debug)]
@@ -43,6 +46,9 @@ pub struct IdleDisk {
     pub error: String,
     /// What to do about a refused directory. For the other causes, the status has its own advice.
     pub advice: String,
+    /// The steps from which `advice` is made. `None` before release 0.6.0, or if they do not fit into a datagram.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<Box<Advice>>,
     /// Since when the directory is idle, in Unix milliseconds. A retry that fails does not change it.
     pub since_ms: u64,
 }
@@ -91,4 +97,53 @@ impl IdleCause {
             Self::Waiting => "waiting",
         }
     }
+}
+
+/// Lets the steps of `advice` concern the directory `path`, except those that name their own.
+#[must_use]
+pub fn advice_at(mut advice: Advice, path: &str) -> Advice {
+    let steps = advice.ways.iter_mut().flat_map(|way| &mut way.steps);
+    // The paths of a command are its arguments. Only a start has a command without any.
+    let is_open =
+        |step: &&mut AdviceStep| step.paths.is_empty() && (step.command.is_empty() || step.kind == StepKind::Start);
+    steps.filter(is_open).for_each(|step| step.paths.push(path.to_owned()));
+    advice
+}
+
+/// Joins the advice on several directories into the ways to get their members back. The first ways of all come before
+/// the second ways, so the order is still from harmless to final.
+///
+/// Swapping a disk is left out, because only the caller knows whether the cluster can do without it. Of directories
+/// that need the same kinds of steps, the first one supplies the commands, so that the text stays short.
+pub fn advice_on_several(each: impl IntoIterator<Item = Advice>) -> Advice {
+    let kinds = |advice: &Advice| Vec::from_iter(advice.steps().map(|step| step.kind.clone()));
+    let is_swap = |way: &AdviceWay| matches!(&way.steps[..], [only] if only.kind == StepKind::MountEmptyDisk);
+    let (mut groups, mut count) = (Vec::<Advice>::new(), 0);
+    for mut advice in each {
+        count += 1;
+        advice.ways.retain(|way| !is_swap(way));
+        let Some(group) = groups.iter_mut().find(|group| kinds(group) == kinds(&advice)) else {
+            groups.push(advice);
+            continue;
+        };
+        for (step, other) in group.ways.iter_mut().flat_map(|way| &mut way.steps).zip(advice.steps()) {
+            if step.text == other.text && step.paths != other.paths {
+                step.paths.extend_from_slice(&other.paths);
+            }
+        }
+    }
+    let mut joined = Advice::default();
+    for rank in 0..groups.iter().map(|group| group.ways.len()).max().unwrap_or(0) {
+        for way in groups.iter().filter_map(|group| group.ways.get(rank)) {
+            let mut steps = way.steps.clone();
+            if let Some(first) = steps.first_mut().filter(|first| count > 1 && first.command.is_empty()) {
+                let paths = join_names(&Vec::from_iter(first.paths.iter().map(String::as_str)));
+                first.text = format!("for {paths}, {}", first.text);
+            }
+            joined = joined.otherwise(steps);
+        }
+    }
+    groups
+        .iter()
+        .fold(joined, |joined, group| joined.caution(&group.caution))
 }

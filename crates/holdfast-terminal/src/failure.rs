@@ -7,7 +7,7 @@ use std::fmt;
 use std::io::{self, Write};
 
 use holdfast_client::ErrorKind;
-use holdfast_client::types::advice::Advice;
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_text::escape::{escape_control, escape_control_in_json};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -119,6 +119,16 @@ impl Failure {
             next: Some(Box::new(next)),
             ..self
         }
+    }
+
+    /// Makes the advice a single step of this kind, unless it has steps already.
+    #[must_use]
+    pub fn or_step(self, kind: StepKind) -> Self {
+        if self.next.is_some() || self.advice.is_empty() {
+            return self;
+        }
+        let step = AdviceStep::new(kind, &self.advice);
+        self.with_steps(Advice::first([step]))
     }
 
     #[must_use]

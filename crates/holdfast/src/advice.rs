@@ -9,7 +9,7 @@ use holdfast_node::founding::FoundingError;
 use holdfast_node::identity::IdentityError;
 use holdfast_node::runtime::StartError;
 use holdfast_store::{MetadataFault, OpenError, StoreFailure};
-use holdfast_terminal::failure::Failure;
+use holdfast_terminal::failure::{Exit, Failure};
 
 /// Stands in for `From`, which this crate cannot implement between the types of two other crates.
 pub trait AdvisedError {
@@ -18,7 +18,7 @@ pub trait AdvisedError {
 
 impl AdvisedError for IdentityError {
     fn into_failure(self) -> Failure {
-        Failure::new(self.to_string(), self.advice()).disk_full(self.is_disk_full())
+        Failure::advising(self.to_string(), identity_advice(&self)).disk_full(self.is_disk_full())
     }
 }
 
@@ -40,8 +40,41 @@ impl AdvisedError for FoundingError {
 
 impl AdvisedError for BindError {
     fn into_failure(self) -> Failure {
-        Failure::new(self.to_string(), self.advice())
+        Failure::new(self.to_string(), self.advice()).or_step(StepKind::CorrectSettings)
     }
+}
+
+/// Gives steps to a failure of the server that has only a sentence, so that every refused start has `next`.
+pub fn with_steps(failure: Failure) -> Failure {
+    let kind = if failure.is_disk_full {
+        StepKind::MakeRoom
+    } else if failure.exit == Exit::Usage {
+        StepKind::CorrectSettings
+    } else {
+        StepKind::Other
+    };
+    failure.or_step(kind)
+}
+
+/// The steps of a failure, as [`with_steps`] gives them.
+pub fn steps_of(failure: &Failure) -> Advice {
+    with_steps(failure.clone()).next.map(|next| *next).unwrap_or_default()
+}
+
+/// Advice that consists of one step by hand.
+pub fn one_step(kind: StepKind, text: impl Into<String>) -> Advice {
+    Advice::first([AdviceStep::new(kind, text)])
+}
+
+pub fn identity_advice(error: &IdentityError) -> Advice {
+    let kind = if error.is_disk_full() {
+        StepKind::MakeRoom
+    } else if error.is_of_access() {
+        StepKind::MakeWritable
+    } else {
+        StepKind::RestoreIdentity
+    };
+    one_step(kind, error.advice())
 }
 
 /// A path as a step names it. It is absolute, because the operator's shell may have another working directory.
@@ -86,15 +119,15 @@ pub fn start_failure(error: &StartError, data: &Path) -> Failure {
         }
         StartError::NodeState => Advice::first(check_and_salvage(data)),
         StartError::Removed => removed_advice(),
-        StartError::Identity(error) => error.advice().into(),
+        StartError::Identity(error) => identity_advice(error),
         StartError::ClusterFile(error) => error.advice().into(),
         StartError::Credentials(error) => error.advice().into(),
         StartError::NodePort(_) => Advice::first([AdviceStep::new(StepKind::Start, "start this node again")]),
-        StartError::Gossip { .. } => {
+        StartError::Gossip { .. } => one_step(
+            StepKind::CorrectSettings,
             "stop what listens there (see `ss -lunp`), or choose another port with --node-bind: a node needs its node \
-             port for both TCP and UDP"
-                .into()
-        }
+             port for both TCP and UDP",
+        ),
     };
     let is_disk_full = match error {
         StartError::Identity(error) => error.is_disk_full(),
@@ -132,11 +165,18 @@ fn store_advice(failure: &StoreFailure, data: &Path) -> Advice {
 /// How to make the store in the directory `data` open.
 pub fn open_advice(error: &OpenError, data: &Path) -> Advice {
     match error {
-        OpenError::PermissionDenied { .. } => {
-            "make it writable for the user that runs Holdfast, or choose another data directory".into()
-        }
-        OpenError::NotADirectory { .. } => "choose a data directory that exists or can be created".into(),
-        OpenError::Locked { .. } => "stop that process first, or give this one a data directory of its own".into(),
+        OpenError::PermissionDenied { .. } => one_step(
+            StepKind::MakeWritable,
+            "make it writable for the user that runs Holdfast, or choose another data directory",
+        ),
+        OpenError::NotADirectory { .. } => one_step(
+            StepKind::CorrectSettings,
+            "choose a data directory that exists or can be created",
+        ),
+        OpenError::Locked { .. } => one_step(
+            StepKind::Stop,
+            "stop that process first, or give this one a data directory of its own",
+        ),
         OpenError::NewerFormat { .. } => "run that version or a later one".into(),
         OpenError::Damaged { .. } => Advice::first(check_and_salvage(data)),
         OpenError::Metadata { fault, path } => metadata_advice(*fault, path),
@@ -160,9 +200,10 @@ fn metadata_advice(fault: MetadataFault, home: &Path) -> Advice {
     let mount = |text: &str| step_at(StepKind::MountDisk, text, home);
     let fill = |condition: &str| start_once_with("fill").followed_by(condition);
     match fault {
-        MetadataFault::NotConfigured => {
-            "set --metadata to the parent of that directory, or to `off` to move them back".into()
-        }
+        MetadataFault::NotConfigured => one_step(
+            StepKind::CorrectSettings,
+            "set --metadata to the parent of that directory, or to `off` to move them back",
+        ),
         MetadataFault::Missing => {
             let empty = step_at(
                 StepKind::MountEmptyDisk,
@@ -175,19 +216,20 @@ fn metadata_advice(fault: MetadataFault, home: &Path) -> Advice {
         MetadataFault::Foreign => "give that directory the name in its file OWNER, or move it away".into(),
         MetadataFault::Undated => Advice::first([fill(", which keeps them")])
             .caution("A device that was restored from a snapshot then serves its old state."),
-        MetadataFault::Unlinked => {
+        MetadataFault::Unlinked => one_step(
+            StepKind::MountDisk,
             "mount the metadata device, leave only the current directory of this member on it, and start the server \
              with --metadata; if that directory has no file OWNER either, write METADATA as the manual's page on \
-             metadata devices shows"
-                .into()
-        }
+             metadata devices shows",
+        ),
         MetadataFault::Older => Advice::first([mount("mount the current metadata device")])
             .otherwise([fill(", but only if there is no newer one")]),
         MetadataFault::Newer => Advice::first([AdviceStep::new(StepKind::MountDisk, "mount the current data disk")])
             .otherwise([fill(", but only if there is no newer one")])
             .otherwise([start_once_with("give-up").followed_by(" if more disks are old than the cluster can lose")]),
-        MetadataFault::NoRoom => {
-            "make room there, or choose another --metadata; `off` keeps them on the data disks".into()
-        }
+        MetadataFault::NoRoom => one_step(
+            StepKind::MakeRoom,
+            "make room there, or choose another --metadata; `off` keeps them on the data disks",
+        ),
     }
 }

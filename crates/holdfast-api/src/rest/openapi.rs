@@ -19,6 +19,7 @@ use utoipa::openapi::security::{ApiKey, ApiKeyValue, HttpAuthScheme, HttpBuilder
 use utoipa::openapi::{self, RefOr, SecurityRequirement};
 use utoipa::{IntoResponses, OpenApi};
 
+use super::cluster::added_fields::add_finding_fields;
 use super::cluster::layout_witness::add_witness_fields;
 use super::problem_responses::{BadRequest, Denied, text};
 
@@ -77,6 +78,7 @@ fn whole() -> openapi::OpenApi {
     let mut document = super::routes::document();
     add_security_schemes(&mut document);
     add_witness_fields(&mut document);
+    add_finding_fields(&mut document);
     let paths = std::mem::take(&mut document.paths.paths);
     document.paths = Paths::new();
     for (path, mut item) in paths {

@@ -125,6 +125,12 @@ impl IdentityError {
         self.is_disk_full
     }
 
+    /// Whether the files may be intact, and only cannot be read or written.
+    #[must_use]
+    pub fn is_of_access(&self) -> bool {
+        self.remedy == PERMISSIONS
+    }
+
     pub(crate) fn io(path: &Path, error: &io::Error) -> Self {
         use io::ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
         let is_of_access = matches!(

@@ -13,9 +13,9 @@ use holdfast_core::layout::MemberRole;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
 
-use super::standard_advice::RUN_RECOVER;
+use super::steps::{Purpose, Step};
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::host_disks::{IdleCause, IdleDisk};
+use crate::host_disks::{IdleCause, IdleDisk, advice_at, advice_on_several};
 use crate::wording::{duration_text, join_names};
 
 /// Most unserved directories of one host and cause that get separate findings. More probably share a fault, and get
@@ -23,7 +23,7 @@ use crate::wording::{duration_text, join_names};
 const NAMED_APART_MAX: usize = 2;
 
 const SECRETS_WARNING: &str = "Keep the old disk for `holdfast salvage OLD_DISK` until the cluster is healthy and no \
-                               object is missing, then erase it: it holds the cluster's secrets";
+                               object is missing, then erase it: it holds the cluster's secrets.";
 
 /// A data directory that no member serves, as another member of its host reported it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -43,7 +43,7 @@ pub(crate) struct IdleDiskHealth {
     pub(crate) member: Option<NodeId>,
     /// Whether the directory's member is in maintenance and the disk is not at fault, so that nobody is alerted.
     pub(crate) is_planned: bool,
-    pub(crate) advice: String,
+    pub(crate) advice: Advice,
     pub(super) has_launcher: bool,
     role: DiskRole,
 }
@@ -59,20 +59,6 @@ enum DiskRole {
 }
 
 impl IdleDiskHealth {
-    /// Makes a step of a remedy for this directory. Its kind is that of the first thing that the remedy names.
-    pub(super) fn advice_of(&self, remedy: String) -> Advice {
-        let kind = match self.disk.cause {
-            _ if self.role == DiskRole::Removed => StepKind::MountEmptyDisk,
-            IdleCause::Failed if self.disk.was_killed => StepKind::Wait,
-            IdleCause::Failed | IdleCause::Retired | IdleCause::Hung => StepKind::CheckDisk,
-            IdleCause::NotMounted => StepKind::MountDisk,
-            IdleCause::Full => StepKind::MakeRoom,
-            IdleCause::Waiting => StepKind::Wait,
-            IdleCause::Refused | IdleCause::Removed => StepKind::Other,
-        };
-        Advice::first([AdviceStep::new(kind, remedy).of_paths([&self.disk.path])])
-    }
-
     /// The launcher's error after a colon. It is left out for a removed disk, where it only repeats the cause.
     pub(super) fn error_text(&self) -> String {
         match self.disk.error.trim_end_matches('.') {
@@ -103,7 +89,7 @@ impl ClusterHealth<'_> {
                     disk: reported.disk.clone(),
                     member: member.map(|member| member.id),
                     is_planned: member.is_some_and(|member| member.maintenance) && !reported.disk.cause.is_fault(),
-                    advice: String::new(),
+                    advice: Advice::default(),
                     has_launcher: reported.has_launcher,
                     role: self.disk_role(&reported.disk, member),
                 };
@@ -180,7 +166,7 @@ impl ClusterHealth<'_> {
                 disk.path,
                 idle.error_text()
             ),
-            advice: idle.advice_of(idle.advice.clone()),
+            advice: idle.advice.clone(),
         }
     }
 
@@ -192,7 +178,6 @@ impl ClusterHealth<'_> {
             none if none.is_empty() => none,
             error => format!(" The error of {}{error}.", disk.path),
         };
-        let step = self.remedy(group[0], "its path", false);
         HealthFinding {
             kind: kind_of(disk.cause),
             text: format!(
@@ -200,21 +185,43 @@ impl ClusterHealth<'_> {
                 group.len(),
                 join_names(&paths)
             ),
-            advice: group[0].advice_of(match disk.cause {
-                IdleCause::Failed | IdleCause::Hung | IdleCause::Retired | IdleCause::NotMounted
-                    if group[0].role != DiskRole::Removed && !disk.was_killed =>
-                {
-                    format!("first check what they share, such as a controller or a cable. Then, for each: {step}")
-                }
-                _ => format!("for each: {step}"),
-            }),
+            advice: self.remedy_for_several(group),
         }
     }
 
-    fn next_step(&self, idle: &IdleDiskHealth, member: Option<&MemberStatus>) -> String {
+    fn remedy_for_several(&self, group: &[&IdleDiskHealth]) -> Advice {
+        let IdleDiskHealth { disk, role, .. } = group[0];
+        let swap = swap("its path", false);
+        if disk.cause == IdleCause::Refused {
+            let remedies = group.iter().map(|one| self.remedy(one, &one.disk.path, false));
+            let swap = swap.of_paths(group.iter().map(|one| &one.disk.path));
+            return advice_on_several(remedies).otherwise([swap]).caution(SECRETS_WARNING);
+        }
+        let mut advice = self.remedy(group[0], "its path", false);
+        for step in advice
+            .ways
+            .iter_mut()
+            .flat_map(|way| &mut way.steps)
+            .filter(|step| !step.paths.is_empty())
+        {
+            step.paths = group.iter().map(|one| one.disk.path.clone()).collect();
+        }
+        let may_share_fault = (disk.cause.is_fault() || disk.cause == IdleCause::NotMounted)
+            && *role != DiskRole::Removed
+            && !disk.was_killed;
+        let steps = &mut advice.ways[0].steps;
+        steps[0].text.insert_str(0, "for each disk, ");
+        if may_share_fault {
+            let shared = "first check what they share, such as a controller or a cable";
+            steps.insert(0, AdviceStep::new(StepKind::CheckDisk, shared));
+        }
+        advice
+    }
+
+    fn next_step(&self, idle: &IdleDiskHealth, member: Option<&MemberStatus>) -> Advice {
         let dead = member.filter(|member| !member.up && self.layout.role(member.id) != Some(MemberRole::Gone));
         if dead.is_some_and(|dead| self.is_swapped(dead)) {
-            return format!("{RUN_RECOVER}. {SECRETS_WARNING}");
+            return Advice::first([Step::Recover(Purpose::SafestStep)]).caution(SECRETS_WARNING);
         }
         // We promise the automatic replacement only in the plain case: one dead disk, and a majority to admit the new one.
         let is_automatic = self.layout.settings().replace_after_ms > 0
@@ -224,60 +231,100 @@ impl ClusterHealth<'_> {
             && (self.view.members.iter()).all(|other| other.up || Some(other.id) == idle.member);
         let remedy = self.remedy(idle, &idle.disk.path, is_automatic);
         match dead {
-            Some(dead) if !idle.has_launcher => format!("{remedy}. {}", self.replacement_advice(&[dead])),
-            Some(dead) if self.layout.is_serving(dead.id) && !idle.is_planned => format!(
-                "{remedy}. Meanwhile {} is down. The autopilot {}",
+            Some(dead) if !idle.has_launcher => remedy.caution(&self.replacement_advice(&[dead])),
+            Some(dead) if self.layout.is_serving(dead.id) && !idle.is_planned => remedy.caution(&format!(
+                "Meanwhile {} is down. The autopilot {}",
                 dead.name,
                 self.autopilot_plan(dead)
-            ),
+            )),
             _ => remedy,
         }
     }
 
-    pub(super) fn remedy(&self, idle: &IdleDiskHealth, path: &str, is_automatic: bool) -> String {
-        let check = format!("check the disk and the kernel's log on {}", idle.host);
+    /// The ways to put a directory back into service. `path` is how the texts name it.
+    pub(super) fn remedy(&self, idle: &IdleDiskHealth, path: &str, is_automatic: bool) -> Advice {
+        let only = |kind, text: &str| Advice::first([AdviceStep::new(kind, text)]);
+        let or_swap = |first: Advice| first.otherwise([swap(path, is_automatic)]).caution(SECRETS_WARNING);
+        let check = AdviceStep::new(
+            StepKind::CheckDisk,
+            format!("check the disk and the kernel's log on {}", idle.host),
+        );
         // The advice to copy comes first, because fsck may drop the files that it cannot repair (rule R6).
-        let copy = format!("Copy what can be read to a new disk (`cp -a`), mount that at {path}");
-        if !idle.has_launcher {
-            return match idle.disk.cause {
-                IdleCause::Full => format!("enlarge the file system of {path}, or delete other files on it"),
-                IdleCause::Hung => format!("{check}. Holdfast runs there, and serves again once the disk answers"),
-                _ => format!("{check}. {copy}, and start the node again. If that fails, try fsck. {SECRETS_WARNING}"),
-            };
-        }
-        let then = if is_automatic {
-            "the cluster takes it within a minute"
-        } else {
-            "`holdfast recover` then gives it data"
+        let copy_or_fsck = |start: &str| {
+            let copy = format!("copy what can be read to a new disk (`cp -a`), mount that at {path}");
+            let steps = [
+                check.clone(),
+                AdviceStep::new(StepKind::CopyDisks, copy),
+                AdviceStep::new(StepKind::Start, start),
+            ];
+            Advice::first(steps).otherwise([Step::Fsck(Vec::new())])
         };
-        let swap = format!("mount an empty disk at {path}: {then}. {SECRETS_WARNING}");
-        let retire = format!("take the path out of --data at the next restart, or {swap}");
-        match idle.disk.cause {
-            IdleCause::Removed => retire,
-            _ if idle.role == DiskRole::Removed => format!("its member was removed, so it is not taken back: {retire}"),
-            IdleCause::Failed if idle.disk.was_killed => format!(
-                "wait: the worker restarts by itself, unless this is its third failure in an hour. Check the kernel's \
-                 log on {} for a lack of memory",
-                idle.host
-            ),
+        let enlarge = format!("enlarge the file system of {path}, or delete other files on it");
+        let retire = "take the path out of --data at the next restart";
+        let advice = match idle.disk.cause {
+            IdleCause::Full if !idle.has_launcher => only(StepKind::MakeRoom, &enlarge),
+            IdleCause::Hung if !idle.has_launcher => {
+                Advice::first([check.followed_by(". Holdfast runs there, and serves again once the disk answers")])
+            }
+            _ if !idle.has_launcher => copy_or_fsck("start the node again").caution(SECRETS_WARNING),
+            IdleCause::Removed => or_swap(only(StepKind::CorrectSettings, retire)),
+            _ if idle.role == DiskRole::Removed => {
+                let text = format!("its member was removed, so it is not taken back: {retire}");
+                or_swap(only(StepKind::CorrectSettings, &text))
+            }
+            IdleCause::Failed if idle.disk.was_killed => {
+                let text = format!(
+                    "wait: the worker restarts by itself, unless this is its third failure in an hour. Check the \
+                     kernel's log on {} for a lack of memory",
+                    idle.host
+                );
+                only(StepKind::Wait, &text)
+            }
             IdleCause::Failed | IdleCause::Retired if idle.role == DiskRole::Serving => {
-                format!("{check}. {copy}, and restart the server. If that fails, try fsck. Otherwise {swap}")
+                or_swap(copy_or_fsck("restart the server"))
             }
-            IdleCause::Failed | IdleCause::Hung | IdleCause::Retired => format!("{check}. If it is broken, {swap}"),
-            IdleCause::NotMounted => format!("mount the disk again. If it is broken, {swap}"),
-            IdleCause::Full => {
-                format!("enlarge the file system of {path}, or delete other files on it; it is retried once a minute")
+            IdleCause::Failed | IdleCause::Hung | IdleCause::Retired => {
+                or_swap(Advice::first([check.followed_by(", in case it can be mended")]))
             }
-            IdleCause::Refused => match idle.disk.advice.as_str() {
-                "" => format!("remove the cause, or mount an empty disk at {path}; it is retried once a minute"),
-                advice => format!("{advice}; it is retried once a minute"),
-            },
-            IdleCause::Waiting if !self.has_majority() => format!("too few disks are up to admit it: {RUN_RECOVER}"),
-            IdleCause::Waiting => {
-                "keep everything running, and finish an upgrade; the disk then joins by itself".to_owned()
+            IdleCause::NotMounted => or_swap(only(StepKind::MountDisk, "mount the disk again")),
+            IdleCause::Full => retried(only(StepKind::MakeRoom, &enlarge)),
+            IdleCause::Refused => retried(match (&idle.disk.next, idle.disk.advice.as_str()) {
+                (Some(next), _) if next.steps().next().is_some() => Advice::clone(next),
+                (_, "") => or_swap("remove the cause".into()),
+                (_, sentence) => sentence.into(),
+            }),
+            IdleCause::Waiting if !self.has_majority() => {
+                let mut recover = AdviceStep::from(Step::Recover(Purpose::SafestStep));
+                recover.text.insert_str(0, "too few disks are up to admit it: ");
+                Advice::first([recover])
             }
-        }
+            IdleCause::Waiting => only(
+                StepKind::Wait,
+                "keep everything running, and finish an upgrade; the disk then joins by itself",
+            ),
+        };
+        advice_at(advice, &idle.disk.path)
     }
+}
+
+fn swap(path: &str, is_automatic: bool) -> AdviceStep {
+    let then = if is_automatic {
+        "the cluster takes it within a minute"
+    } else {
+        "`holdfast recover` then gives it data"
+    };
+    AdviceStep::new(
+        StepKind::MountEmptyDisk,
+        format!("mount an empty disk at {path}: {then}"),
+    )
+}
+
+/// Says after the first way that it needs no restart.
+fn retried(mut advice: Advice) -> Advice {
+    if let Some(last) = advice.ways.first_mut().and_then(|way| way.steps.last_mut()) {
+        last.text.push_str("; it is retried once a minute");
+    }
+    advice
 }
 
 const fn kind_of(cause: IdleCause) -> FindingKind {

@@ -9,7 +9,7 @@ use holdfast_core::types::member::state::MemberState;
 use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::MemberStatus;
 
-use super::recovery::{RECOVER, names};
+use super::recovery::RECOVER;
 use super::report::RegisterReport;
 use super::steps::{Purpose, Step};
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
@@ -99,7 +99,7 @@ impl ClusterHealth<'_> {
         findings.extend((!returning.is_empty()).then(|| HealthFinding {
             kind: FindingKind::NodeDown,
             text: self.returning_text(&returning),
-            advice: Advice::first([Step::MountData(names(&returning))]).otherwise([Step::Admit]),
+            advice: self.advice_on_returning(&returning, idle),
         }));
         if !swapped.is_empty() {
             // Omits for how long the member is down: gossip dates only its last change of state, which a disk swap can
@@ -145,9 +145,16 @@ impl ClusterHealth<'_> {
         for (MemberStatus { name, .. }, report) in self.reporting() {
             if report.copies_lost > 0 {
                 let count = counted(report.copies_lost, "object", "objects");
-                findings.push(FindingKind::DataLoss.says(format!(
-                    "{count} on {name} had several damaged copies at once: acknowledged writes may be lost."
-                )));
+                // No repair lists these objects, because they are readable, and may only be outdated.
+                let restore =
+                    AdviceStep::restore_objects(&format!("the outdated ones of the keys in the log of {name}"));
+                findings.push(HealthFinding {
+                    advice: (Advice::first([AdviceStep::salvage_old_disks()]).otherwise([restore]))
+                        .caution(&format!("A restart of {name} clears this.")),
+                    ..FindingKind::DataLoss.says(format!(
+                        "{count} on {name} had several damaged copies at once: acknowledged writes may be lost."
+                    ))
+                });
             }
             if report.unhealed > 0 {
                 let count = counted(report.unhealed, "object", "objects");

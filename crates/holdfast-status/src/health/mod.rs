@@ -258,7 +258,10 @@ impl ClusterHealth<'_> {
         findings.extend(self.piece_findings());
         findings.extend(self.witness_findings());
         findings.extend(self.condition_findings());
-        findings.extend(self.unsalvaged_finding());
+        findings.extend(self.unsalvaged_finding().map(|finding| HealthFinding {
+            advice: self.once_all_are_up(finding.advice),
+            ..finding
+        }));
         findings.extend(self.backup_findings());
         let (change, of_change) = self.change_progress();
         findings.extend(of_change);

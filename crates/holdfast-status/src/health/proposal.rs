@@ -1,5 +1,7 @@
 //! Describes the step that `holdfast recover` proposes: its id, its summary and its risks. `recovery.rs` chooses the step.
 
+use super::recovery::names;
+use super::steps::{Awaited, Revival, Step};
 use holdfast_client::types::advice::Advice;
 use holdfast_client::types::layout::ChangeRequest;
 use holdfast_core::types::ids::NodeId;
@@ -108,8 +110,27 @@ impl ClusterHealth<'_> {
             admitted: Vec::new(),
             uncovered: Vec::new(),
             empties_registry,
-            afterwards: afterwards.unwrap_or_default(),
+            afterwards: match afterwards {
+                // Only this step leaves the absent members in the cluster.
+                Some(salvage) if step == RecoveryStep::EndRefill => self.once_all_are_up(salvage),
+                salvage => salvage.unwrap_or_default(),
+            },
         }
+    }
+
+    /// Puts first what a salvage needs, because it decides on no record while a member is silent (rule R6).
+    pub(super) fn once_all_are_up(&self, salvage: Advice) -> Advice {
+        let absent = Vec::from_iter(self.absent_members());
+        if absent.is_empty() {
+            return salvage;
+        }
+        let after = |first: Step| [first.into()].into_iter().chain(salvage.steps().cloned());
+        Advice::first(after(Step::BringBack(
+            Revival::ByName(self.names_of(&absent)),
+            names(&absent),
+        )))
+        .otherwise(after(Step::Wait(Awaited::Removal)))
+        .caution(&salvage.caution)
     }
 
     fn summary_of(&self, effect: Effect<'_>, involved: &[&MemberStatus]) -> String {

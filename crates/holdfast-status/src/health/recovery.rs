@@ -23,7 +23,7 @@ use super::proposal::{Effect, RecoveryPlan, RecoveryStep, ids};
 use super::report::RegisterReport;
 use super::steps::{Awaited, ERASE_NOTHING, Hardware, Names, Purpose, Revival, SPACE_IS_LOW, Step, WITNESS_ALONE};
 use super::{ClusterHealth, FindingKind, IdleDiskHealth};
-use crate::host_disks::IdleCause;
+use crate::host_disks::{IdleCause, advice_on_several};
 use crate::layout_change::member_names;
 
 /// Members need some seconds after a start or a death to agree that exactly half of the disks are left (rule T5).
@@ -317,21 +317,34 @@ impl Outage<'_> {
 
     /// Advises bringing the dead members back. This always comes first, because it cannot lose data.
     fn revival(&self) -> Advice {
-        let idle = Vec::from_iter(self.dead.iter().filter_map(|dead| self.idle_disk(dead)));
-        let is_mendable = |idle: &&&IdleDiskHealth| matches!(idle.disk.cause, IdleCause::Full | IdleCause::Refused);
-        let are_all_killed = idle.len() == self.dead.len() && idle.iter().all(|idle| idle.disk.was_killed);
-        if let Some(idle) = idle.iter().find(|idle| are_all_killed || is_mendable(idle)) {
-            return idle.advice_of(self.health.remedy(idle, &idle.disk.path, false));
+        let are_all_killed =
+            (self.dead.iter()).all(|dead| self.idle_disk(dead).is_some_and(|idle| idle.disk.was_killed));
+        let mendable = |dead: &&MemberStatus| {
+            let idle = self.idle_disk(dead)?;
+            (are_all_killed || matches!(idle.disk.cause, IdleCause::Full | IdleCause::Refused)).then_some(idle)
+        };
+        let remedy = |idle: &IdleDiskHealth| self.health.remedy(idle, &idle.disk.path, false);
+        let mut advice = advice_on_several(self.dead.iter().filter_map(mendable).map(remedy));
+        let others = Vec::from_iter(self.dead.iter().copied().filter(|dead| mendable(dead).is_none()));
+        // The other members come first, because the remedy for a refused disk may be to do without its data.
+        if !others.is_empty() {
+            advice.ways.splice(0..0, self.return_of(&others).ways);
         }
+        advice
+    }
+
+    /// Advises bringing back members whose launcher knows no remedy.
+    fn return_of(&self, members: &[&MemberStatus]) -> Advice {
+        let idle = Vec::from_iter(members.iter().filter_map(|dead| self.idle_disk(dead)));
         let has_failed = |dead: &&MemberStatus| {
             (self.idle_disk(dead)).is_some_and(|idle| matches!(idle.disk.cause, IdleCause::Failed | IdleCause::Retired))
         };
-        let failed = names(&Vec::from_iter(self.dead.iter().copied().filter(has_failed)));
+        let failed = names(&Vec::from_iter(members.iter().copied().filter(has_failed)));
         let is_waiting = |idle: &&IdleDiskHealth| idle.disk.cause == IdleCause::Hung && !idle.has_launcher;
-        let has_device = self.dead.iter().any(|dead| self.health.has_metadata_device(dead));
-        let dead = names(&self.dead);
+        let has_device = members.iter().any(|dead| self.health.has_metadata_device(dead));
+        let dead = names(members);
         Advice::first([match self.is_of_single_disks() {
-            _ if (self.dead.iter()).all(|dead| self.health.returning_as(dead).is_some()) => Step::MountData(dead),
+            _ if members.iter().all(|dead| self.health.returning_as(dead).is_some()) => Step::MountData(dead),
             false if has_device => Step::BringBack(Revival::CheckMetadataDevice, dead),
             false if idle.is_empty() => Step::BringBack(Revival::StartHoldfast, dead),
             _ if idle.len() == dead.len() && idle.iter().all(is_waiting) => Step::CheckHungDisks(dead),

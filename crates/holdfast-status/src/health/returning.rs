@@ -4,12 +4,12 @@ use holdfast_client::types::advice::Advice;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
 
-use super::ClusterHealth;
 use super::outage::Outage;
 use super::proposal::{Effect, RecoveryStep};
 use super::recovery::{NextStep, RECOVER, names};
 use super::report::ReturnReport;
-use super::steps::{Awaited, Step};
+use super::steps::{Awaited, Purpose, Step};
+use super::{ClusterHealth, IdleDiskHealth};
 
 impl ClusterHealth<'_> {
     /// The node that waits for a dead member's place. If two claim it, one is a stranger or has ended, so neither
@@ -23,6 +23,16 @@ impl ClusterHealth<'_> {
             id,
             is_approved: claims.iter().all(|claim| claim.is_approved) || self.layout.role(NodeId(id)).is_some(),
         })
+    }
+
+    /// Names `--admit` only if `holdfast recover` would propose the admission now. Otherwise another step comes first.
+    pub(super) fn advice_on_returning(&self, returning: &[&MemberStatus], idle: &[IdleDiskHealth]) -> Advice {
+        let plan = Outage::of(self, idle).and_then(|outage| outage.next_step().plan);
+        let step = match plan {
+            Some(plan) if plan.step == RecoveryStep::Admit => Step::Admit,
+            _ => Step::Recover(Purpose::SafestStep),
+        };
+        Advice::first([Step::MountData(names(returning))]).otherwise([step])
     }
 
     pub(super) fn returning_text(&self, returning: &[&MemberStatus]) -> String {

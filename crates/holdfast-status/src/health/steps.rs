@@ -117,6 +117,8 @@ pub(super) enum Hardware {
 pub(super) enum Awaited {
     ConfirmedFailure,
     Refill,
+    /// The removal of members that are down, which the status advises.
+    Removal,
     NewDisks,
     AdmittedNodes,
     AutomaticRebuild,
@@ -127,6 +129,7 @@ pub(super) enum Awaited {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose {
     Unsaid,
+    SafestStep,
     RebuildOnOthers,
     AddSpares,
     AcceptSingleCopies,
@@ -258,6 +261,7 @@ impl Awaited {
         match self {
             Self::ConfirmedFailure => "wait a few seconds until the failure is confirmed",
             Self::Refill => "wait until the refill has ended",
+            Self::Removal => "do what `holdfast cluster status` says until no member is down",
             Self::NewDisks => "wait until each new disk has joined",
             Self::AdmittedNodes => "wait until each admitted node has joined",
             Self::AutomaticRebuild => "the rebuild starts by itself within a minute",
@@ -270,6 +274,7 @@ impl Purpose {
     const fn text(self) -> &'static str {
         match self {
             Self::Unsaid => "",
+            Self::SafestStep => ", which proposes the safest step",
             Self::RebuildOnOthers => ", which rebuilds on the other disks",
             Self::AddSpares => ", which gives the spares their share",
             Self::AcceptSingleCopies => ", which accepts single copies",

@@ -65,7 +65,24 @@ fn with_witnesses(mut cluster: Value, view: &ClusterView) -> Value {
 /// The cluster as a [`ClusterStatus`], with sorted field names.
 pub fn cluster_status_json(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> Value {
     let cluster = serde_json::to_value(cluster_status(backend, view, health));
-    with_witnesses(cluster.unwrap_or_default(), view)
+    let mut cluster = with_witnesses(cluster.unwrap_or_default(), view);
+    add_steps(cluster.get_mut("findings"), &health.findings);
+    with_steps_of_others(cluster, health)
+}
+
+/// Adds `next` to `diagnosis.others` in the JSON of a status or a recovery.
+pub fn with_steps_of_others(mut answer: Value, health: &HealthSummary) -> Value {
+    if let Some(diagnosis) = &health.diagnosis {
+        add_steps(answer.pointer_mut("/diagnosis/others"), &diagnosis.others);
+    }
+    answer
+}
+
+/// Adds `next` to a list of findings in JSON. The client's released `FindingJson` cannot have the field.
+fn add_steps(list: Option<&mut Value>, findings: &[HealthFinding]) {
+    for (json, finding) in list.and_then(Value::as_array_mut).into_iter().flatten().zip(findings) {
+        json["next"] = serde_json::json!(finding.advice);
+    }
 }
 
 fn cluster_status(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> ClusterStatus {
@@ -223,7 +240,7 @@ fn idle_disk_json(idle: &IdleDiskHealth, names: &NodeNames) -> IdleDiskJson {
         cause: disk.cause.name().into(),
         error: disk.error.clone(),
         since: (disk.since_ms > 0).then(|| time(disk.since_ms)),
-        what_to_do: idle.advice.clone(),
+        what_to_do: idle.advice.text(),
     }
 }
 

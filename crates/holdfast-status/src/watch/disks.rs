@@ -215,17 +215,19 @@ fn parts_of(disks: Vec<IdleDisk>) -> impl Iterator<Item = IdleListPart> {
 }
 
 /// Truncates an unserved directory's texts until they fit a datagram. JSON can double their length, so it may cut
-/// again.
+/// again. The steps of the advice are never cut, but dropped as a whole.
 fn bounded(disk: &IdleDisk) -> IdleDisk {
-    let cut = |bytes_max| IdleDisk {
+    let cut = |bytes_max, keeps_steps| IdleDisk {
+        next: disk.next.clone().filter(|_| keeps_steps),
         path: bounded_text(&disk.path, PATH_BYTES_MAX),
         error: bounded_text(&disk.error, bytes_max),
         advice: bounded_text(&disk.advice, bytes_max),
         ..disk.clone()
     };
     let fits = |disk: &IdleDisk| serde_json::to_vec(disk).is_ok_and(|json| json.len() <= DISK_BYTES_MAX);
-    let mut cuts = [1, 2, 4].into_iter().map(|divisor| cut(TEXT_BYTES_MAX / divisor));
-    cuts.find(fits).unwrap_or_else(|| cut(0))
+    let cuts = [(1, true), (2, true), (1, false), (2, false), (4, false)];
+    let mut cuts = (cuts.into_iter()).map(|(divisor, keeps_steps)| cut(TEXT_BYTES_MAX / divisor, keeps_steps));
+    cuts.find(fits).unwrap_or_else(|| cut(0, false))
 }
 
 #[cfg(test)]
@@ -246,6 +248,7 @@ mod tests {
             was_killed: false,
             error: "\\\t".repeat(4_000),
             advice: "\"".repeat(4_000),
+            next: Some(Box::new("\"".repeat(4_000).into())),
             since_ms: u64::MAX,
         };
         (1..=11).map(|number| bounded(&disk(number))).collect()

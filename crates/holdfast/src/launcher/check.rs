@@ -35,7 +35,7 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
     let verdicts = judge(&directories, &ExpectedOrigin::of(config), config.allow_shared_disk);
     let has_member = verdicts.contains(&DiskVerdict::Member);
     let is_running = directories.iter().any(|directory| directory.is_running);
-    let would_start = check_start(&directories, &verdicts).is_ok();
+    let would_start = check_start(&directories, &verdicts, &config.bootstrap).is_ok();
 
     let mut found = Preflight::of_settings(config);
     found.warnings.extend(warnings::volatile_directories(config));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use holdfast_client::types::advice::Advice;
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_client::types::drive::Drive;
 use holdfast_node::identity::{NodeIdentity, is_removed};
 use holdfast_node::runtime::{ClusterSpec, stored_host};
@@ -18,10 +18,13 @@ use holdfast_terminal::failure::Failure;
 use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 
+use crate::advice::{identity_advice, one_step, steps_of};
+use crate::config::BootstrapMode;
 use crate::config::volume::holds_node;
 use crate::launcher::fault::DiskFault;
-use crate::launcher::forks::{CHOOSE_HISTORY, DiskLineage, describe_fork};
+use crate::launcher::forks::{DiskLineage, describe_fork};
 use crate::launcher::origin::ExpectedOrigin;
+use crate::launcher::refusal::{DiskRefusal, refused_start};
 use crate::server::drive::{devices_of, drive_of};
 use crate::server::file_system::FileSystem;
 use crate::server::{data_dir, unfinished_copy};
@@ -45,55 +48,6 @@ pub enum DiskContent {
     },
     /// The directory cannot be read, or holds files that no worker may touch.
     Unusable(DiskRefusal),
-}
-
-/// Why a directory gets no worker.
-#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
-pub struct DiskRefusal {
-    pub cause: IdleCause,
-    /// What is wrong with the directory. The text leaves out the directory's path.
-    pub error: String,
-    pub advice: String,
-    /// The steps from which `advice` is made, if a program can follow them.
-    pub next: Option<Box<Advice>>,
-    /// Whether the refusal is for a forked cluster (rule T6). Only the launcher detects that, so it is not sent.
-    #[serde(skip)]
-    is_fork: bool,
-}
-
-impl DiskRefusal {
-    fn new(cause: IdleCause, error: impl Into<String>, advice: &str) -> Self {
-        Self {
-            cause,
-            error: error.into(),
-            advice: advice.to_owned(),
-            next: None,
-            is_fork: false,
-        }
-    }
-
-    fn of_io(error: &std::io::Error) -> Self {
-        let (cause, advice) = match error.kind() {
-            ErrorKind::PermissionDenied => (IdleCause::Refused, "give it to the user that runs Holdfast (chown)"),
-            ErrorKind::NotADirectory => (IdleCause::Refused, "correct --data"),
-            ErrorKind::ReadOnlyFilesystem => (
-                IdleCause::Failed,
-                "if the kernel's log shows an error, copy the disk to a new one (`cp -a`) before you try fsck. Otherwise \
-                 mount the disk writable; under systemd, list it in ReadWritePaths",
-            ),
-            _ => (IdleCause::Failed, DiskFault::CHECK_DISK),
-        };
-        Self::new(cause, error.to_string(), advice)
-    }
-
-    pub fn failure(&self, path: &Path) -> Failure {
-        let what = format!("{} cannot be used: {}", path.display(), self.error);
-        let next = self.next.clone();
-        Failure {
-            next,
-            ..Failure::new(what, &self.advice)
-        }
-    }
 }
 
 /// A snapshot of a data directory and its disk. For a missing directory, it describes the nearest existing parent.
@@ -149,10 +103,9 @@ fn try_inspect(path: &Path) -> std::io::Result<Inspection> {
 
 fn read_content(path: &Path) -> std::io::Result<DiskContent> {
     let refuse = |cause, error: String, advice| DiskContent::Unusable(DiskRefusal::new(cause, error, advice));
-    if let Err(Failure { advice, next, .. }) = unfinished_copy::refuse(path) {
+    if let Err(failure) = unfinished_copy::refuse(path) {
         let error = "it holds a copy that `holdfast salvage` has not finished";
-        let refusal = DiskRefusal::new(IdleCause::Refused, error, &advice);
-        return Ok(DiskContent::Unusable(DiskRefusal { next, ..refusal }));
+        return Ok(refuse(IdleCause::Refused, error.to_owned(), steps_of(&failure)));
     }
     let (mut is_founding, mut has_store) = (false, false);
     for entry in std::fs::read_dir(path)? {
@@ -172,7 +125,11 @@ fn read_content(path: &Path) -> std::io::Result<DiskContent> {
                 }
                 _ => "move that away, or name a new directory on that disk",
             };
-            return Ok(refuse(IdleCause::Refused, error, advice));
+            return Ok(refuse(
+                IdleCause::Refused,
+                error,
+                one_step(StepKind::CorrectSettings, advice),
+            ));
         }
         is_founding |= name.starts_with("identity.");
         has_store |= name == "store";
@@ -194,12 +151,20 @@ fn read_content(path: &Path) -> std::io::Result<DiskContent> {
         Ok(None) if has_store => refuse(
             IdleCause::Refused,
             "it holds a store, but no identity".to_owned(),
-            "restore its directory `identity` from a backup; or keep this disk, and mount an empty one there",
+            one_step(
+                StepKind::RestoreIdentity,
+                "restore its directory `identity` from a backup",
+            )
+            .otherwise([keep_and_swap()]),
         ),
         Ok(None) if is_founding => DiskContent::Founding,
         Ok(None) => DiskContent::Empty,
-        Err(error) => refuse(IdleCause::Failed, error.to_string(), error.advice()),
+        Err(error) => refuse(IdleCause::Failed, error.to_string(), identity_advice(&error)),
     })
+}
+
+fn keep_and_swap() -> AdviceStep {
+    AdviceStep::new(StepKind::MountEmptyDisk, "keep this disk, and mount an empty one there")
 }
 
 /// What is known of one directory of `--data`.
@@ -249,7 +214,7 @@ pub enum DiskVerdict {
     Idle(DiskRefusal),
 }
 
-fn idle(cause: IdleCause, error: impl Into<String>, advice: &str) -> DiskVerdict {
+fn idle(cause: IdleCause, error: impl Into<String>, advice: Advice) -> DiskVerdict {
     DiskVerdict::Idle(DiskRefusal::new(cause, error, advice))
 }
 
@@ -259,7 +224,7 @@ pub fn judge(directories: &[Directory], origin: &ExpectedOrigin, allow_shared_di
     let doubt = cluster.and_then(|cluster| doubt_about(cluster, directories, origin));
     let mut verdicts: Vec<Option<DiskVerdict>> = (0..directories.len())
         .map(|index| match (judge_content(directories, index, cluster), &doubt) {
-            (Some(DiskVerdict::Member), Some((error, advice))) => Some(idle(IdleCause::Refused, error, advice)),
+            (Some(DiskVerdict::Member), Some((error, advice))) => Some(idle(IdleCause::Refused, error, advice.clone())),
             (verdict, _) => verdict,
         })
         .collect();
@@ -296,7 +261,7 @@ fn own_cluster<'a>(directories: &[Directory<'a>]) -> Option<&'a str> {
 
 /// The error and advice if the disks of `cluster` seem to come from another machine, unless they run or are the
 /// majority. A foreign disk may be the only member found, on a new machine or before the other disks are mounted.
-fn doubt_about(cluster: &str, directories: &[Directory], origin: &ExpectedOrigin) -> Option<(String, String)> {
+fn doubt_about(cluster: &str, directories: &[Directory], origin: &ExpectedOrigin) -> Option<(String, Advice)> {
     let is_member = |directory: &&Directory| directory.member().is_some_and(|(its, _)| its == cluster);
     let members = Vec::from_iter(directories.iter().filter(is_member));
     if members.len() * 2 > directories.len() || members.iter().any(|member| member.is_running) {
@@ -318,7 +283,7 @@ fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&s
         return Some(directory.member().map_or(DiskVerdict::New, |_| DiskVerdict::Member));
     }
     let Some(inspection) = directory.inspection else {
-        return Some(idle(IdleCause::Hung, "it does not answer", DiskFault::CHECK_DISK));
+        return Some(idle(IdleCause::Hung, "it does not answer", DiskFault::check_disk()));
     };
     Some(match &inspection.content {
         DiskContent::Missing | DiskContent::Empty => return None,
@@ -327,12 +292,12 @@ fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&s
         DiskContent::Member { is_removed: true, .. } => idle(
             IdleCause::Removed,
             "it holds a member that was removed from its cluster",
-            DiskFault::KEEP_DISK,
+            DiskFault::keep_disk(),
         ),
         DiskContent::Member { cluster, .. } if own_cluster != Some(cluster) => idle(
             IdleCause::Refused,
             format!("it belongs to cluster {cluster}, and other directories belong to another cluster"),
-            "unmount the disks that came from elsewhere",
+            one_step(StepKind::UnmountDisk, "unmount the disks that came from elsewhere"),
         ),
         DiskContent::Member { .. } => {
             let mut others = directories.iter().enumerate().filter(|(other, _)| *other != index);
@@ -341,7 +306,10 @@ fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&s
                 Some((_, twin)) => idle(
                     IdleCause::Refused,
                     format!("it holds the same member as {}", twin.path.display()),
-                    "unmount the copy, or the second mount of the same disk",
+                    one_step(
+                        StepKind::UnmountDisk,
+                        "unmount the copy, or the second mount of the same disk",
+                    ),
                 ),
                 None => {
                     judge_history(directories, directory).unwrap_or_else(|| inspection.if_writable(DiskVerdict::Member))
@@ -366,12 +334,8 @@ fn judge_history<'a>(directories: &[Directory<'a>], own: Directory<'a>) -> Optio
             .filter(|other| other.is_running)
             .filter_map(history_of),
     );
-    (running.is_empty() || running.iter().any(|(_, other)| own.rivals(other))).then(|| {
-        DiskVerdict::Idle(DiskRefusal {
-            is_fork: true,
-            ..DiskRefusal::new(IdleCause::Refused, fork, CHOOSE_HISTORY)
-        })
-    })
+    (running.is_empty() || running.iter().any(|(_, other)| own.rivals(other)))
+        .then(|| DiskVerdict::Idle(DiskRefusal::of_fork(fork)))
 }
 
 /// Judges an empty or missing directory by its disk. `others` says of each other directory whether it gets a worker.
@@ -383,7 +347,11 @@ fn judge_empty(own: &Inspection, others: &[(&Inspection, bool)], allow_shared_di
     let overlaps = |other: &Path| own.real_path.starts_with(other) || other.starts_with(&own.real_path);
     if let Some(other) = workers.clone().find(|other| overlaps(&other.real_path)) {
         let error = format!("a link makes it overlap with {}", other.absolute_path.display());
-        return idle(IdleCause::Refused, error, "correct --data, or the link");
+        return idle(
+            IdleCause::Refused,
+            error,
+            one_step(StepKind::CorrectSettings, "correct --data, or the link"),
+        );
     }
     let Some(disk) = own.file_system.as_ref().filter(|_| !allow_shared_disk) else {
         return own.if_writable(DiskVerdict::New);
@@ -405,8 +373,8 @@ fn judge_empty(own: &Inspection, others: &[(&Inspection, bool)], allow_shared_di
         DiskContent::Missing => format!("it does not exist, and would lie on {place}"),
         _ => format!("it is empty, and lies on {place}"),
     };
-    let advice = "mount a disk there; or, if it is meant to share a disk, add --allow-shared-disk";
-    idle(IdleCause::NotMounted, error, advice)
+    let share = "add --allow-shared-disk if a new directory is meant to share a disk";
+    DiskVerdict::Idle(DiskRefusal::not_mounted(error, share))
 }
 
 impl Inspection {
@@ -417,28 +385,18 @@ impl Inspection {
 
 /// Fails the start if no directory is a usable member and one is refused. Without this check, a cluster would be
 /// founded without a disk that the operator meant, or in addition to the cluster on a dead disk.
-pub fn check_start(directories: &[Directory], verdicts: &[DiskVerdict]) -> Result<(), Failure> {
-    let judged = directories.iter().zip(verdicts);
-    let mut failures = judged.filter_map(|(directory, verdict)| match verdict {
-        DiskVerdict::Idle(refusal) => Some(refusal.failure(directory.path)),
-        DiskVerdict::Member | DiskVerdict::New => None,
-    });
-    let Some(first) = failures.next().filter(|_| !verdicts.contains(&DiskVerdict::Member)) else {
+pub fn check_start(directories: &[Directory], verdicts: &[DiskVerdict], mode: &BootstrapMode) -> Result<(), Failure> {
+    if verdicts.contains(&DiskVerdict::Member) {
         return Ok(());
-    };
-    for verdict in verdicts {
-        if let DiskVerdict::Idle(fork) = verdict
-            && fork.is_fork
-        {
-            return Err(Failure::new(&fork.error, CHOOSE_HISTORY));
-        }
     }
-    let others = match failures.count() {
-        0 => String::new(),
-        count => format!(", and `holdfast server --check` lists {count} more that cannot be used"),
-    };
-    let what = format!("{}. A first start needs every directory{others}", first.what);
-    Err(Failure { what, ..first })
+    let refused = directories
+        .iter()
+        .zip(verdicts)
+        .filter_map(|(directory, verdict)| match verdict {
+            DiskVerdict::Idle(refusal) => Some((directory.path, refusal)),
+            DiskVerdict::Member | DiskVerdict::New => None,
+        });
+    refused_start(&Vec::from_iter(refused), mode).map_or(Ok(()), Err)
 }
 
 #[cfg(test)]
@@ -515,7 +473,7 @@ mod tests {
         for (verdict, expected) in verdicts.iter().zip(expected) {
             assert!(format!("{verdict:?}").contains(expected), "{verdict:?}: not {expected}");
         }
-        check_start(&directories, &verdicts).is_ok()
+        check_start(&directories, &verdicts, &BootstrapMode::Alone).is_ok()
     }
 
     #[test]

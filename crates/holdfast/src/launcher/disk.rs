@@ -5,13 +5,15 @@ use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::PathBuf;
 
+use holdfast_client::types::advice::StepKind;
 use holdfast_client::types::drive::Drive;
 use holdfast_node::clock::unix_ms;
-use holdfast_status::host_disks::{IdleCause, IdleDisk};
+use holdfast_status::host_disks::{IdleCause, IdleDisk, advice_on_several};
 use holdfast_terminal::failure::Failure;
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
+use crate::advice::{one_step, steps_of};
 use crate::config::ServerConfig;
 use crate::launcher::channel::{Order, StartOrder};
 use crate::launcher::directories::{Directory, DiskContent, Inspection};
@@ -218,15 +220,18 @@ impl ManagedDisk {
 
     /// Records why the directory is idle, and logs it unless the last attempt ended the same way.
     pub fn set_fault(&mut self, mut fault: DiskFault) {
-        const SHARED_CAUSE: &str =
-            "if all disks report this, check the metadata device and swap none of them. Otherwise ";
+        const SHARED_CAUSE: &str = "if all disks report this, check the metadata device and swap none of them";
         // Returns early if the disk's fault is unchanged, or its advice would get `SHARED_CAUSE` prepended twice.
         if self.fault.as_ref() == Some(&fault) {
             return;
         }
         let may_be_shared = matches!(fault.cause, IdleCause::Failed | IdleCause::Hung | IdleCause::Full);
         if self.has_metadata_device && may_be_shared {
-            fault.failure.advice.insert_str(0, SHARED_CAUSE);
+            let mut advice = steps_of(&fault.failure);
+            advice
+                .ways
+                .splice(0..0, one_step(StepKind::CheckDisk, SHARED_CAUSE).ways);
+            fault.failure = fault.failure.with_steps(advice);
         }
         let (disk, cause, Failure { what, advice, .. }) = (&self.label, fault.cause.name(), &fault.failure);
         match &self.fault {
@@ -263,7 +268,26 @@ impl ManagedDisk {
             was_killed: fault.was_killed,
             error: fault.failure.what.clone(),
             advice: fault.failure.advice.clone(),
+            // The status has its own advice for the other causes.
+            next: (fault.cause == IdleCause::Refused).then(|| Box::new(steps_of(&fault.failure))),
             since_ms: self.idle_since_ms,
         })
     }
+}
+
+/// The failure of a launcher none of whose members could start. It has the error of the first member, and the remedies
+/// for all directories, because any one of them lets the server start. `None` if no member has failed.
+pub fn failure_of_all(disks: &[ManagedDisk]) -> Option<Failure> {
+    let failure = |disk: &ManagedDisk| Some(disk.fault.as_ref()?.failure_at(&disk.label));
+    let first = disks.iter().filter(|disk| disk.member().is_some()).find_map(failure)?;
+    let failed = disks
+        .iter()
+        .filter(|disk| !disk.has_cause(IdleCause::Waiting))
+        .filter_map(failure);
+    let advice = advice_on_several(failed.map(|failure| steps_of(&failure)));
+    Some(if advice.ways.is_empty() {
+        first
+    } else {
+        first.with_steps(advice)
+    })
 }

@@ -5,12 +5,14 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use holdfast_status::host_disks::IdleCause;
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
+use holdfast_status::host_disks::{IdleCause, advice_at};
 use holdfast_terminal::failure::{Exit, Failure};
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
-use crate::launcher::directories::DiskRefusal;
+use crate::advice::{one_step, steps_of};
+use crate::launcher::refusal::DiskRefusal;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DiskFault {
@@ -23,13 +25,22 @@ pub struct DiskFault {
 }
 
 impl DiskFault {
-    pub const CHECK_DISK: &str = "check the kernel's log; if the disk is broken, copy what can be read to a new one \
-                                  (`cp -a`), or mount an empty one there";
+    pub fn check_disk() -> Advice {
+        let copy = "copy what can be read to a new disk (`cp -a`) if this one is broken";
+        Advice::first([
+            AdviceStep::new(StepKind::CheckDisk, "check the kernel's log"),
+            AdviceStep::new(StepKind::CopyDisks, copy),
+        ])
+        .otherwise([empty_disk()])
+    }
+
     /// The advice for a removed disk, which may hold the last copies of writes that its removal gave up.
-    pub const KEEP_DISK: &str = "mount an empty disk there. Keep this one for `holdfast salvage OLD_DISK` until \
-                                 `holdfast cluster status` is green and no object is missing. Then erase it, because \
-                                 it holds the cluster's keys";
-    const ERASE_DISK: &str = "erase the disk, which holds the cluster's keys, or mount an empty one there";
+    pub fn keep_disk() -> Advice {
+        Advice::first([empty_disk()]).caution(
+            "Keep this one for `holdfast salvage OLD_DISK` until `holdfast cluster status` is green and no object is \
+             missing. Then erase it, because it holds the cluster's keys.",
+        )
+    }
 
     pub const fn new(cause: IdleCause, failure: Failure) -> Self {
         Self {
@@ -53,6 +64,7 @@ impl DiskFault {
                 format!("its worker ended with {status}"),
                 "check the log, and the kernel's",
             )
+            .or_step(StepKind::CheckDisk)
         };
         Self {
             was_killed,
@@ -61,31 +73,30 @@ impl DiskFault {
     }
 
     pub fn refused(refusal: &DiskRefusal) -> Self {
-        let next = refusal.next.clone();
-        Self::new(
-            refusal.cause,
-            Failure {
-                next,
-                ..Failure::new(&refusal.error, &refusal.advice)
-            },
-        )
+        Self::new(refusal.cause, Failure::advising(&refusal.error, refusal.advice.clone()))
     }
 
     pub fn silent(timeout: Duration) -> Self {
         let what = format!("its worker was silent for {timeout:?}, and was killed");
-        Self::new(IdleCause::Hung, Failure::new(what, Self::CHECK_DISK))
+        Self::new(IdleCause::Hung, Failure::advising(what, Self::check_disk()))
     }
 
     pub fn unmounted() -> Self {
         let what = "the disk was unmounted, or its directory was moved or removed";
-        let failure = Failure::new(what, "mount it again, or mount an empty disk there");
+        let failure = Failure::advising(
+            what,
+            one_step(StepKind::MountDisk, "mount it again").otherwise([empty_disk()]),
+        );
         Self::new(IdleCause::NotMounted, failure)
     }
 
     pub fn retired(last_error: &str) -> Self {
         let advice = "it has failed three times in an hour, and is tried again only after a restart of the server. \
              `holdfast cluster status` says whether to copy or to replace it";
-        Self::new(IdleCause::Retired, Failure::new(last_error, advice))
+        Self::new(
+            IdleCause::Retired,
+            Failure::new(last_error, advice).or_step(StepKind::CheckDisk),
+        )
     }
 
     pub fn not_admitted() -> Self {
@@ -93,16 +104,18 @@ impl DiskFault {
             "it can join only when a majority of the members is up, and all are known to run this release",
             "start or upgrade the other members; the disk then joins by itself",
         );
-        Self::new(IdleCause::Waiting, failure)
+        Self::new(IdleCause::Waiting, failure.or_step(StepKind::BringBack))
     }
 
     pub fn removed() -> Self {
-        let failure = Failure::new("its member was removed from the cluster", Self::KEEP_DISK);
+        let failure = Failure::advising("its member was removed from the cluster", Self::keep_disk());
         Self::new(IdleCause::Removed, failure.exit(Exit::Denied))
     }
 
     pub fn drained() -> Self {
-        let failure = Failure::new("its member has handed over its data, and has left", Self::ERASE_DISK);
+        let advice =
+            one_step(StepKind::Erase, "erase the disk, which holds the cluster's keys").otherwise([empty_disk()]);
+        let failure = Failure::advising("its member has handed over its data, and has left", advice);
         Self::new(IdleCause::Removed, failure.exit(Exit::Denied))
     }
 
@@ -112,7 +125,12 @@ impl DiskFault {
             what: format!("{path}: {}", self.failure.what),
             ..self.failure.clone()
         }
+        .with_steps(advice_at(steps_of(&self.failure), path))
     }
+}
+
+fn empty_disk() -> AdviceStep {
+    AdviceStep::new(StepKind::MountEmptyDisk, "mount an empty disk there")
 }
 
 #[cfg(test)]

@@ -15,9 +15,6 @@ use holdfast_node::runtime::stored_eras;
 use holdfast_s3::encoding::time::iso_date;
 use serde::{Deserialize, Serialize};
 
-pub const CHOOSE_HISTORY: &str = "choose one: unmount the other's disks or leave them out of --data, and start the \
-     server again. Nothing was changed, so you can first start each alone and copy what you need";
-
 /// The take-overs that a data directory has seen, which show its side if the cluster has forked.
 #[derive(Serialize, Deserialize, Default, Debug, Clone, PartialEq, Eq)]
 pub struct DiskLineage {

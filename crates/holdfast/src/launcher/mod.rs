@@ -18,6 +18,7 @@ mod forks;
 mod link;
 mod origin;
 mod process;
+mod refusal;
 mod reporter;
 mod restarts;
 mod roster;
@@ -29,6 +30,7 @@ pub mod worker;
 use holdfast_terminal::failure::Failure;
 use tracing::info;
 
+use crate::advice::with_steps;
 use crate::config::{ServerConfig, Sources};
 use crate::server::signals::Signals;
 use crate::server::{self, logging, machine, membership, service, warnings};
@@ -36,6 +38,10 @@ use supervisor::{Conclusion, Supervisor};
 
 /// Runs `holdfast server`: as a launcher for several directories, or as the node itself for one.
 pub fn run(sources: Sources, is_check: bool, json: bool) -> Result<(), Failure> {
+    run_or_check(sources, is_check, json).map_err(with_steps)
+}
+
+fn run_or_check(sources: Sources, is_check: bool, json: bool) -> Result<(), Failure> {
     let config = sources.clone().resolve()?;
     match (config.needs_launcher(), is_check) {
         (false, true) => server::check::run(&config, json),

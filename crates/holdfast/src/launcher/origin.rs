@@ -5,9 +5,11 @@
 //!
 //! **Weak:** machines with the same host or name, and no token in their settings, cannot be told apart.
 
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_node::founding::JoinToken;
 use holdfast_text::text_file;
 
+use crate::advice::one_step;
 use crate::config::{BootstrapMode, Credential, ServerConfig};
 
 const TOKEN_FILE_BYTES_MAX: u64 = 4_096;
@@ -47,17 +49,21 @@ impl ExpectedOrigin {
     }
 
     /// The error and the advice if members of `cluster` on `hosts` seem to come from another machine.
-    pub fn doubt(&self, cluster: &str, hosts: &[&str]) -> Option<(String, String)> {
-        const ELSEWHERE: &str = "if it came from elsewhere, unmount it";
+    pub fn doubt(&self, cluster: &str, hosts: &[&str]) -> Option<(String, Advice)> {
+        let unmount_or = |correction: &str| {
+            one_step(StepKind::UnmountDisk, "if it came from elsewhere, unmount it")
+                .otherwise([AdviceStep::new(StepKind::CorrectSettings, correction)])
+        };
         if self.cluster.as_ref().is_some_and(|expected| expected != cluster) {
             let error = format!("it belongs to cluster {cluster}, and the join token names another cluster");
-            return Some((error, format!("{ELSEWHERE}; otherwise correct the token")));
+            return Some((error, unmount_or("correct the token")));
         }
         let former = hosts.first().filter(|_| !hosts.contains(&self.host.as_str()))?;
         Some((
             format!("it has served on host {former}, and this is host {}", self.host),
-            format!(
-                "{ELSEWHERE}; if this machine was renamed, give its former name as --host (HOLDFAST_HOST), then run `holdfast cluster rename-host`"
+            unmount_or(
+                "if this machine was renamed, give its former name as --host (HOLDFAST_HOST), then run `holdfast \
+                 cluster rename-host`",
             ),
         ))
     }

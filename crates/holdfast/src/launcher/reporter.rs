@@ -111,7 +111,10 @@ impl<'a> NodeReporter<'a> {
             Ok(true) => {}
             Ok(false) => return Err(DiskFault::unmounted()),
             Err(error) => {
-                let failure = Failure::new(format!("the directory cannot be read: {error}"), DiskFault::CHECK_DISK);
+                let failure = Failure::advising(
+                    format!("the directory cannot be read: {error}"),
+                    DiskFault::check_disk(),
+                );
                 return Err(DiskFault::new(IdleCause::Failed, failure));
             }
         }

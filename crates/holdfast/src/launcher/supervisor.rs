@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use crate::config::{BootstrapMode, ServerConfig, Sources};
 use crate::launcher::channel::{Ending, EntryMode, Invitation, Order, Report, StartOrder};
 use crate::launcher::directories::{Directory, DiskContent, DiskVerdict, check_start, judge};
-use crate::launcher::disk::{ManagedDisk, WorkerStage};
+use crate::launcher::disk::{ManagedDisk, WorkerStage, failure_of_all};
 use crate::launcher::entry::first_entries;
 use crate::launcher::fault::DiskFault;
 use crate::launcher::origin::ExpectedOrigin;
@@ -175,7 +175,10 @@ impl<'a> Supervisor<'a> {
     fn give_up_stop(&mut self) {
         for index in 0..self.disks.len() {
             if self.disks[index].is_started() {
-                let failure = Failure::new("its worker did not stop in time, and was killed", DiskFault::CHECK_DISK);
+                let failure = Failure::advising(
+                    "its worker did not stop in time, and was killed",
+                    DiskFault::check_disk(),
+                );
                 self.end(index, Some(DiskFault::new(IdleCause::Hung, failure)));
             }
         }
@@ -412,7 +415,7 @@ impl<'a> Supervisor<'a> {
         if (has_member && (is_complete || self.policy.now() >= INSPECTION_TICKS)) || verdicts.iter().all(is_removed) {
             self.phase = Phase::Running;
         } else if is_complete {
-            check_start(&self.directories(), verdicts)?;
+            check_start(&self.directories(), verdicts, &self.config.bootstrap)?;
             self.disks.iter_mut().try_for_each(ManagedDisk::open_ports)?;
             if matches!(self.config.bootstrap, BootstrapMode::Alone) {
                 check_intended(self.config)?;
@@ -539,9 +542,7 @@ impl<'a> Supervisor<'a> {
                 Some(Ok(Conclusion::Left { was_drained }))
             }
             Phase::Running if !self.has_served && self.disks.iter().all(has_failed) => {
-                let mut members = self.disks.iter().filter(|disk| disk.member().is_some());
-                let failure = members.find_map(|disk| Some(disk.fault.as_ref()?.failure_at(&disk.label)));
-                failure.map(Err)
+                failure_of_all(&self.disks).map(Err)
             }
             _ => None,
         };

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_api::http::WorkerConfig;
+use holdfast_client::types::advice::StepKind;
 use holdfast_status::host_disks::IdleCause;
 use holdfast_terminal::failure::{Exit, Failure};
 use tokio::sync::{mpsc, watch};
@@ -138,7 +139,7 @@ fn ending_of(outcome: Result<NodeOutcome, Failure>, data_dir: &DataDir) -> Endin
         Ok(NodeOutcome::Left { was_drained: false }) => Ending::Idle(DiskFault::removed()),
         Ok(NodeOutcome::Refused(failure)) => Ending::Idle(DiskFault::new(IdleCause::Refused, failure)),
         Ok(NodeOutcome::DiskFull(cause)) => {
-            let failure = Failure::new(cause, "free some space on the disk");
+            let failure = Failure::new(cause, "free some space on the disk").or_step(StepKind::MakeRoom);
             Ending::Idle(DiskFault::new(IdleCause::Full, failure))
         }
         Err(_) if matches!(data_dir.is_at_its_path(), Ok(false)) => Ending::Idle(DiskFault::unmounted()),

@@ -180,10 +180,15 @@ pub fn check_intended(config: &ServerConfig) -> Result<(), Failure> {
     if config.is_standalone || are_mounts_checked || bound.all(|address| address.ip().is_loopback()) {
         return Ok(());
     }
-    Err(Failure::usage(
-        "the data directory is empty, and the settings do not name a cluster to found or join",
-        "if this node had data, mount its disk; if it is new, add --found 1 (HOLDFAST_FOUND=1) for a cluster of one node, or --join",
-    ))
+    let name = "add --found 1 (HOLDFAST_FOUND=1) for a cluster of one node, or --join, if it is new";
+    let next = Advice::first([step_at(
+        StepKind::MountDisk,
+        "if this node had data, mount its disk",
+        &config.data,
+    )])
+    .otherwise([AdviceStep::new(StepKind::CorrectSettings, name)]);
+    let what = "the data directory is empty, and the settings do not name a cluster to found or join";
+    Err(Failure::advising(what, next).exit(Exit::Usage))
 }
 
 /// Warns if the configured name differs from the one with which the node joined, which cannot change any more.

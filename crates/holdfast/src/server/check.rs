@@ -12,6 +12,7 @@ use holdfast_terminal::runtime::client_runtime;
 use holdfast_terminal::wording::amount;
 use holdfast_text::escape::{escape_control, escape_control_in_json};
 
+use crate::advice::with_steps;
 use crate::config::{BootstrapMode, ServerConfig};
 use crate::server::preflight::Preflight;
 use crate::server::{client_limits, master_key, metadata};
@@ -54,7 +55,8 @@ fn place_of_data(data: &Path) -> String {
 }
 
 /// Prints the warnings, the verdict and the errors, and returns the last error. `details` follow a good verdict.
-pub fn report(Preflight { mut errors, warnings }: Preflight, details: &str, json: bool) -> Result<(), Failure> {
+pub fn report(Preflight { errors, warnings }: Preflight, details: &str, json: bool) -> Result<(), Failure> {
+    let mut errors = Vec::from_iter(errors.into_iter().map(with_steps));
     let verdict = match (errors.len() as u64, warnings.len() as u64) {
         (0, 0) => format!("The node can start.{details}"),
         (0, count) => format!("The node can start, with {}.{details}", amount(count, "warning")),

@@ -248,7 +248,8 @@ fn check_content(path: &Path) -> Result<(), Failure> {
     Err(Failure::new(
         format!("{} holds {kind} that is not Holdfast's: {name}", path.display()),
         advice,
-    ))
+    )
+    .or_step(StepKind::CorrectSettings))
 }
 
 /// Whether a data directory may hold an entry with this name.
@@ -277,7 +278,12 @@ fn not_writable(path: &Path, error: &std::io::Error) -> Failure {
         _ if is_disk_full => "free some space there, or choose another data directory",
         _ => "make it writable for this user (chown), or choose another data directory",
     };
-    Failure::new(what, advice).disk_full(is_disk_full)
+    let kind = if is_disk_full {
+        StepKind::MakeRoom
+    } else {
+        StepKind::MakeWritable
+    };
+    Failure::advising(what, Advice::first([step_at(kind, advice, path)])).disk_full(is_disk_full)
 }
 
 /// The advice for a failed disk. Copying comes first, because fsck may drop the files that it cannot mend (rule R6).

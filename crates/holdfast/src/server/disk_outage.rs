@@ -6,12 +6,13 @@ use std::fs::File;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_node::runtime::RunningNode;
 use holdfast_store::StoreFailure;
 use holdfast_terminal::failure::Failure;
 use tracing::{error, info};
 
-use crate::advice::store_failure;
+use crate::advice::{step_at, store_failure};
 use crate::config::{ServerConfig, probe};
 use crate::server::signals::Signals;
 
@@ -57,14 +58,15 @@ pub async fn linger_if_dead(config: &ServerConfig, failure: Failure, signals: &m
         () = signals.stop_requested() => {}
         _ = tokio::time::timeout(config.disk_timeout, recovered) => {}
     }
-    Failure {
-        what: format!("{}: {}", config.data.display(), failure.what),
-        advice:
-            "check the kernel's log. Copy what can be read to a new disk (`cp -a`), mount that there, and start this \
-                 node. If that fails, try fsck"
-                .to_owned(),
-        ..failure
-    }
+    let copy = "copy what can be read to a new disk (`cp -a`), mount that there";
+    let next = Advice::first([
+        step_at(StepKind::CheckDisk, "check the kernel's log", &config.data),
+        step_at(StepKind::CopyDisks, copy, &config.data),
+        AdviceStep::new(StepKind::Start, "start this node"),
+    ])
+    .otherwise([step_at(StepKind::Fsck, "try fsck", &config.data)]);
+    let what = format!("{}: {}", config.data.display(), failure.what);
+    Failure { what, ..failure }.with_steps(next)
 }
 
 fn takes_writes(data: &Path) -> bool {

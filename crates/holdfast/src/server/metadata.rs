@@ -4,11 +4,13 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use holdfast_client::types::advice::{Advice, StepKind};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_store::{MetadataOptions, MetadataPlace, MetadataRepair, rows_home};
 use holdfast_terminal::failure::Failure;
 use rustix::fs::{Access, access};
 
+use crate::advice::step_at;
 use crate::config::{LostDiskAction, ServerConfig, probe};
 use crate::server::data_dir::belongs_to_volume;
 use crate::server::file_system::FileSystem;
@@ -55,8 +57,10 @@ pub fn check(config: &ServerConfig) -> Result<(), Failure> {
     let Some(directory) = directory(config) else {
         return Ok(());
     };
-    let refuse =
-        |why: &str, advice| Failure::new(format!("the metadata directory {} {why}", directory.display()), advice);
+    let refuse = |why: &str, advice| {
+        let what = format!("the metadata directory {} {why}", directory.display());
+        Failure::advising(what, Advice::first([step_at(StepKind::MountDisk, advice, directory)]))
+    };
     let (device, entries) = within_timeout(directory, inspect).map_err(|error| {
         let advice = "check and mount its device; on a new one, create the directory for the user that runs Holdfast";
         refuse(&format!("cannot be used: {error}"), advice)

@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener as StdListener, UdpSocket};
 use std::sync::Arc;
 
+use holdfast_client::types::advice::StepKind;
 use holdfast_terminal::failure::Failure;
 use tokio::net::TcpListener;
 
@@ -47,5 +48,5 @@ pub fn open_failed(port: &str, flag: &str, address: SocketAddr, error: &std::io:
         }
         _ => format!("correct {flag} or --bind"),
     };
-    Failure::new(format!("cannot open the {port} port {address}: {error}"), advice)
+    Failure::new(format!("cannot open the {port} port {address}: {error}"), advice).or_step(StepKind::CorrectSettings)
 }

@@ -3,8 +3,10 @@
 
 use holdfast_core::layout::Layout;
 use serde_json::Value;
-use utoipa::openapi::{OpenApi, RefOr, Schema};
+use utoipa::openapi::OpenApi;
 use utoipa::{PartialSchema, ToSchema};
+
+use super::added_fields::add_fields;
 
 /// The ids of the members that are witnesses in `layout`, as they appear in JSON.
 pub(super) fn witness_ids(layout: &Layout) -> Vec<String> {
@@ -46,7 +48,6 @@ struct FieldsOfChange {
 
 /// Adds the fields about a witness to the schemas of the released types.
 pub(in crate::rest) fn add_witness_fields(document: &mut OpenApi) {
-    let schemas = &mut document.components.get_or_insert_default().schemas;
     for (name, fields) in [
         ("Member", FieldsOfMember::schema()),
         ("MemberShare", FieldsOfMember::schema()),
@@ -54,11 +55,7 @@ pub(in crate::rest) fn add_witness_fields(document: &mut OpenApi) {
         ("MemberUpdate", FieldsOfUpdate::schema()),
         ("ChangeRequest", FieldsOfChange::schema()),
     ] {
-        if let Some(RefOr::T(Schema::Object(released))) = schemas.get_mut(name)
-            && let RefOr::T(Schema::Object(fields)) = fields
-        {
-            released.properties.extend(fields.properties);
-        }
+        add_fields(document, name, fields);
     }
 }
 

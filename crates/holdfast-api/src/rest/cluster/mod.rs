@@ -2,6 +2,7 @@
 //! locations, Chord, repairs, lost objects, salvages, free space, event streams, statistics, health checks and
 //! metrics.
 
+pub(super) mod added_fields;
 pub(super) mod audit;
 pub(super) mod chord;
 pub(super) mod clock;

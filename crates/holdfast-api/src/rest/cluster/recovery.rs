@@ -7,8 +7,9 @@ use holdfast_client::types::recovery::{Recovery, RecoveryConsent, RecoveryPropos
 use holdfast_client::types::status::Success;
 use holdfast_client::types::zones::ChangeWithZones;
 use holdfast_status::health::RecoveryPlan;
-use holdfast_status::json::view::diagnosis_json;
+use holdfast_status::json::view::{diagnosis_json, with_steps_of_others};
 use http::StatusCode;
+use serde_json::{Value, json};
 use tracing::info;
 
 use super::layout_change::{apply_request, change_applied, plan, prompt_document};
@@ -27,7 +28,7 @@ use crate::rest::{App, By, RestState};
         AnyConflict, NotThisNode, NoVote,
     )
 )]
-pub(crate) async fn propose(State(app): App, caller: By) -> ApiResult<SortedJson<Recovery>> {
+pub(crate) async fn propose(State(app): App, caller: By) -> ApiResult<SortedJson<Value>> {
     caller.require_operator()?;
     app.backend.require_node("recovery")?;
     let (_, mut health) = app.watch.state().current_health().await;
@@ -35,15 +36,16 @@ pub(crate) async fn propose(State(app): App, caller: By) -> ApiResult<SortedJson
         found.adapt_to_recovery();
     }
     let diagnosis = diagnosis_json(&health);
-    let proposal = match health.diagnosis.and_then(|diagnosis| diagnosis.plan) {
+    let proposal = match health.diagnosis.as_mut().and_then(|diagnosis| diagnosis.plan.take()) {
         Some(chosen) => Some(previewed(&app, chosen).await?),
         None => None,
     };
-    Ok(SortedJson(Recovery {
+    let recovery = json!(Recovery {
         status: Success::Success,
         diagnosis,
         proposal,
-    }))
+    });
+    Ok(SortedJson(with_steps_of_others(recovery, &health)))
 }
 
 fn layout_request(change: ChangeRequest, uncovered: Vec<String>) -> ChangeWithZones {

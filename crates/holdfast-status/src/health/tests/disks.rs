@@ -40,6 +40,7 @@ impl Story {
                 was_killed: false,
                 error: "Input/output error".to_owned(),
                 advice: "run chown".to_owned(),
+                next: None,
                 since_ms: NOW_MS - 120_000,
             },
             has_launcher: true,

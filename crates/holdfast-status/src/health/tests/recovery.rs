@@ -1,6 +1,6 @@
 //! Tests of the diagnosis (problem, risk and action), and of the recovery that is proposed for each failure.
 
-use holdfast_client::types::advice::StepKind;
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 use holdfast_client::types::drive::Drive;
 use holdfast_core::layout::Half;
 use holdfast_core::types::erasure::Code;
@@ -183,6 +183,38 @@ fn refills_are_given_up_only_when_all_are_stuck() {
     story.proposes(Some(EndRefill), "--as-last-copy");
     story.report(3).lacks_registry = Some(false);
     story.proposes(Some(EndRefill), "`holdfast recover --give-up`");
+}
+
+/// The salvage that `recover --give-up` named could decide on no record, because a member was still down.
+#[test]
+fn a_salvage_after_giving_up_waits_for_the_members_that_are_down() {
+    let mut story = Story::of(3).with_photos().down(3, 60);
+    story.member(2).facts.insert(facts()).trust = Trust::Filling;
+    story.report(2).is_refill_stuck = true;
+    let plan = story.diagnosis().plan.unwrap();
+    assert_eq!(plan.step, EndRefill);
+    let first_steps = Vec::from_iter(plan.afterwards.ways.iter().map(|way| way.steps[0].kind.clone()));
+    assert_eq!(first_steps, [StepKind::BringBack, StepKind::Wait]);
+    assert!((plan.afterwards.ways.iter()).all(|way| way.steps[1].kind == StepKind::Salvage));
+}
+
+/// A refused disk had only a sentence, and hid the advice to bring back the disk that was not mounted.
+#[test]
+fn a_refused_disk_gives_its_steps_after_those_of_the_other_disks() {
+    let story = machine(6, 4, true).down(2, 120).idle(2, IdleCause::Refused);
+    let mut story = story.down(3, 120).idle(3, IdleCause::NotMounted);
+    let next = Advice::first([AdviceStep::new(StepKind::MakeWritable, "run chown")]);
+    story.idle[0].disk.next = Some(Box::new(next));
+    let advice = story.diagnosis().advice;
+    let [bring_back, mend, ..] = &Vec::from_iter(advice.steps())[..] else {
+        panic!("{advice:?}");
+    };
+    assert_eq!(
+        (&bring_back.kind, &mend.kind),
+        (&StepKind::BringBack, &StepKind::MakeWritable)
+    );
+    assert_eq!(bring_back.members, ["a-d3"]);
+    assert_eq!(mend.paths, ["/mnt/d2"]);
 }
 
 /// The only running member had damaged records. The status advised waiting for a refill that needed the dead ones.

@@ -4,6 +4,7 @@ mod erasure;
 mod member_rows;
 mod output;
 pub mod recover;
+mod refusal;
 mod wait;
 pub mod witness;
 
@@ -371,10 +372,10 @@ async fn change(mut whole: ChangeWithZones, how: &ChangeArgs, json: bool) -> Res
     let mut previews = 0_u32;
     let (previewed, applied) = loop {
         previews += 1;
-        let previewed = rest
-            .preview_change_with_zones(&whole)
-            .await
-            .map_err(|error| Failure::from(error).changes(Changes::None))?;
+        let previewed = match rest.preview_change_with_zones(&whole).await {
+            Ok(previewed) => previewed,
+            Err(refused) => return Err(refusal::failure(&rest, refused).await.changes(Changes::None)),
+        };
         out.lines(output::preview_text(&field!(previewed.preview)), || {
             previewed.json().clone()
         })?;
@@ -400,7 +401,7 @@ async fn change(mut whole: ChangeWithZones, how: &ChangeArgs, json: bool) -> Res
             Err(refused) if refused.has_code("layout_outdated") && previews < PREVIEWS_MAX => {
                 wait::note_unless_json("The layout has changed meanwhile. Here is a new preview.", json);
             }
-            Err(refused) => return Err(refused.into()),
+            Err(refused) => return Err(refusal::failure(&rest, refused).await),
         }
     };
     let preview = &previewed.preview;
