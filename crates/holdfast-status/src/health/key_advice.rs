@@ -36,6 +36,10 @@ impl KeyCustody<'_> {
             )),
             VaultFault::NoToken => Some(supply_token().followed_by(" once Vault has the transit key")),
             VaultFault::TokenRejected => Some(supply_token().followed_by(", and check its policy")),
+            VaultFault::OtherRefusal => Some(AdviceStep::new(
+                StepKind::BringBackVault,
+                "remove the cause that Vault names",
+            )),
             VaultFault::KeyRetired => Some(AdviceStep::new(
                 StepKind::LowerMinDecryptionVersion,
                 "lower `min_decryption_version` of the transit key again",

@@ -151,11 +151,14 @@ fn vault_findings(servers: &[KeyHolder<'_>], fault: VaultFault, custody: &KeyCus
     };
     let affected = || servers.iter().filter(|one| is_affected(one));
     let is_at_risk = custody.is_in_vault && affected().any(KeyHolder::has_key);
-    let is_local = custody.is_in_vault && custody.is_held && !is_at_risk;
+    let is_held_elsewhere = custody.is_in_vault && custody.is_held && !is_at_risk;
+    // If Vault serves no holder either, nothing suggests wrong settings, and a rescue must begin at a holder.
+    let prior = fault_of_holders(servers).filter(|_| is_held_elsewhere && fault.concerns_key());
+    let is_local = is_held_elsewhere && prior.is_none();
     let finding = |kind, text| HealthFinding {
         kind,
         text,
-        advice: custody.on_vault_fault(fault, is_local),
+        advice: custody.on_vault_fault(prior.unwrap_or(fault), is_local),
     };
     let mut findings = Vec::new();
     let lacks_key = |one: &KeyHolder<'_>| custody.is_in_vault && is_affected(one) && !one.has_key();
@@ -173,6 +176,7 @@ fn vault_findings(servers: &[KeyHolder<'_>], fault: VaultFault, custody: &KeyCus
             (FindingKind::VaultUnreachable, "Vault cannot be reached from")
         }
         VaultFault::TokenRejected => (FindingKind::VaultRefused, "Vault rejects the token of"),
+        VaultFault::OtherRefusal => (FindingKind::VaultRefused, "Vault refuses the requests of"),
         // Once the servers lack the key, that is the alarm.
         VaultFault::KeyRejected | VaultFault::KeyAbsent | VaultFault::KeyRetired => (
             if is_at_risk {
@@ -195,6 +199,13 @@ fn vault_findings(servers: &[KeyHolder<'_>], fault: VaultFault, custody: &KeyCus
     findings
 }
 
+/// The fault of a server that has the key, unless Vault serves one of them.
+fn fault_of_holders(servers: &[KeyHolder<'_>]) -> Option<VaultFault> {
+    let holders = servers.iter().filter(|one| one.has_key());
+    let faults: Option<Vec<VaultFault>> = holders.map(KeyHolder::vault_fault).collect();
+    faults?.first().copied()
+}
+
 /// The time until the first of these servers forgets the master key.
 fn seconds_left<'a>(servers: impl IntoIterator<Item = &'a KeyHolder<'a>>) -> Option<u64> {
     let vaults = servers.into_iter().filter_map(|one| one.key.vault.as_ref());
@@ -204,4 +215,44 @@ fn seconds_left<'a>(servers: impl IntoIterator<Item = &'a KeyHolder<'a>>) -> Opt
 fn names_of(servers: &[KeyHolder<'_>], is_meant: impl Fn(&KeyHolder<'_>) -> bool) -> Option<String> {
     let names = Vec::from_iter(servers.iter().filter(|one| is_meant(one)).map(|one| one.name));
     (!names.is_empty()).then(|| join_names(&names))
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_client::types::advice::StepKind;
+
+    use super::*;
+
+    /// The first step for a node that has restarted beside a new Vault, while another node still has the key.
+    fn first_step_beside(fault_of_holder: Option<VaultFault>) -> StepKind {
+        let report = |state: &str, fault| {
+            let sent = serde_json::json!({ "state": state, "is_new": false, "vault": { "fault": fault } });
+            let mut report: MasterKeyReport = serde_json::from_value(sent).expect("a report");
+            report.place = Some(MasterKeyPlace::Vault);
+            report
+        };
+        let keys = [
+            report("missing", Some(VaultFault::KeyRejected)),
+            report("usable", fault_of_holder),
+        ];
+        let conditions = BTreeMap::new();
+        let servers = keys.each_ref().map(|key| KeyHolder {
+            name: "node",
+            rest: Some("http://node"),
+            key,
+            conditions: &conditions,
+        });
+        let findings = findings_of(&servers, &[]);
+        let missing = findings.iter().find(|one| one.kind == FindingKind::MasterKeyMissing);
+        missing.expect("a node lacks the key").advice.ways[0].steps[0]
+            .kind
+            .clone()
+    }
+
+    /// The advice was to correct settings that were right, and then to replace the key at a node without a token.
+    #[test]
+    fn settings_are_blamed_only_while_vault_serves_another_node() {
+        assert_eq!(first_step_beside(None), StepKind::CorrectSettings);
+        assert_eq!(first_step_beside(Some(VaultFault::NoToken)), StepKind::SupplyToken);
+    }
 }

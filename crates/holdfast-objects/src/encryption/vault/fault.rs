@@ -11,6 +11,9 @@ pub const VAULT_SEALED: &str = "vault_sealed";
 pub const VAULT_UNREACHABLE: &str = "vault_unreachable";
 pub const VAULT_REFUSED: &str = "vault_refused";
 
+/// Vault's words for a ciphertext that the transit key has not made. Only these allow giving up the master key.
+const REJECTIONS: [&str; 2] = ["message authentication failed", "invalid ciphertext"];
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VaultFault {
@@ -22,6 +25,8 @@ pub enum VaultFault {
     KeyRetired,
     /// Vault rejects the token or its policy, which says nothing about the key. An expired token looks like a revoked one.
     TokenRejected,
+    /// Vault refuses for a reason that proves no loss, as OpenBao does while a key is soft-deleted.
+    OtherRefusal,
     /// Vault was not asked, because the token file is missing or holds no token.
     NoToken,
     /// A Vault that is not initialised gives the same answer.
@@ -40,11 +45,12 @@ pub struct VaultError {
 }
 
 impl VaultFault {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::KeyRejected,
         Self::KeyAbsent,
         Self::KeyRetired,
         Self::TokenRejected,
+        Self::OtherRefusal,
         Self::NoToken,
         Self::Sealed,
         Self::Unreachable,
@@ -58,7 +64,8 @@ impl VaultFault {
             404 => Self::KeyAbsent,
             400 if text.contains("key not found") => Self::KeyAbsent,
             400 if text.contains("too old") => Self::KeyRetired,
-            400 => Self::KeyRejected,
+            400 if REJECTIONS.iter().any(|words| text.contains(words)) => Self::KeyRejected,
+            400 => Self::OtherRefusal,
             // Vault reports a ciphertext of another RSA key as its own failure.
             500 if text.contains("failed to RSA decrypt") => Self::KeyRejected,
             _ => Self::Unreachable,
@@ -88,7 +95,7 @@ impl VaultFault {
     /// Whether Vault has decided against the request. Only that makes a server forget the master key.
     #[must_use]
     pub const fn is_refusal(self) -> bool {
-        self.concerns_key() || matches!(self, Self::TokenRejected)
+        self.concerns_key() || matches!(self, Self::TokenRejected | Self::OtherRefusal)
     }
 
     /// The condition that a server raises for this fault. Release 0.5.0 knows only these three.
@@ -97,7 +104,9 @@ impl VaultFault {
         match self {
             Self::Sealed => VAULT_SEALED,
             Self::NoToken | Self::Unreachable => VAULT_UNREACHABLE,
-            Self::KeyRejected | Self::KeyAbsent | Self::KeyRetired | Self::TokenRejected => VAULT_REFUSED,
+            Self::KeyRejected | Self::KeyAbsent | Self::KeyRetired | Self::TokenRejected | Self::OtherRefusal => {
+                VAULT_REFUSED
+            }
         }
     }
 
@@ -105,7 +114,7 @@ impl VaultFault {
         match self {
             Self::Sealed => "Vault is sealed",
             Self::NoToken | Self::Unreachable => "Vault cannot be reached",
-            Self::TokenRejected => "Vault refuses the request",
+            Self::TokenRejected | Self::OtherRefusal => "Vault refuses the request",
             Self::KeyRejected | Self::KeyAbsent | Self::KeyRetired => "Vault rejects the key, not the token",
         }
     }
@@ -125,6 +134,10 @@ impl VaultFault {
             Self::TokenRejected => {
                 "restart no server; put a valid token into --vault-token-file, and check its policy and the transit key. \
                  If that takes minutes, remove the token files, and run `holdfast backup create`"
+            }
+            Self::OtherRefusal => {
+                "restart no server; remove the cause that Vault names. If that takes minutes, remove the token files, and \
+                 run `holdfast backup create`"
             }
             Self::KeyRejected | Self::KeyAbsent => {
                 "restart no server; check that the transit key exists, and that all servers name the same. While a node \

@@ -207,6 +207,17 @@ mod tests {
                 errors("failed to RSA decrypt the ciphertext"),
                 VaultFault::KeyRejected,
             ),
+            (
+                400,
+                errors("cipher: message authentication failed"),
+                VaultFault::KeyRejected,
+            ),
+            (
+                400,
+                errors("refusing to use soft-deleted key"),
+                VaultFault::OtherRefusal,
+            ),
+            (400, errors("missing client token"), VaultFault::OtherRefusal),
             (429, errors("rate limit quota exceeded"), VaultFault::Unreachable),
             (500, errors("internal error"), VaultFault::Unreachable),
             (403, Value::Null, VaultFault::Unreachable),
