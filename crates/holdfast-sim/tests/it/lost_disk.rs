@@ -1,7 +1,8 @@
 //! Disks that are lost, or restored from an old copy (rules S1, S2). The simulator does this to one
 //! machine of a run only, and tells it.
 
-use holdfast_core::config::MESSAGE_LIFE_MS;
+use holdfast_core::config::{COMPARE_EVERY_MS, MESSAGE_LIFE_MS};
+use holdfast_core::node::Input;
 use holdfast_core::types::ids::UploadId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::wire::request::{Answer, Get, ReadFault, Request, Upload, UploadStep, WantedBodies};
@@ -221,6 +222,29 @@ fn an_old_copy_is_condemned_also_after_a_start_in_which_it_heard_nobody() {
     cluster.drop_held(1, 2);
     cluster.restart(1);
     assert!(cluster.put_aside.contains(&1));
+}
+
+/// The comparison that the confirmed disk had planned stayed due, so the timer of a real node fired without end.
+#[test]
+fn no_timer_stays_due_on_an_old_copy_that_was_confirmed_at_first() {
+    let mut cluster = SmallCluster::new(3);
+    cluster.ask(1, put("photo"));
+    cluster.settle();
+    let copies = [1, 2].map(|at| (at, cluster.nodes[at].1.clone()));
+    (0..4).for_each(|round| cluster.restart(1 + round % 2));
+    cluster.pass_ms(BOUND_MS);
+    for (at, copy) in copies {
+        cluster.nodes[at].1 = copy;
+        cluster.restart_alone(at);
+    }
+    cluster.join(1, 2);
+    cluster.pass_ms(10_000);
+    assert_eq!(soundness(&cluster, 1), Trust::Sound);
+    cluster.join(0, 1);
+    assert!(cluster.put_aside.contains(&1));
+    cluster.hang_ms(COMPARE_EVERY_MS);
+    cluster.feed(1, Input::Timer);
+    assert!(cluster.nodes[1].0.next_timer_us() > Some(cluster.now_at(1).mono_us));
 }
 
 /// The node's own writes raise its bound, too, even if nobody takes them. That must prove nothing
