@@ -1,6 +1,7 @@
 """A witness runs out of room, has a slow disk, is flooded, and joins and leaves its role under load (docs/operate/witness.md)."""
 
 import os
+import signal
 import subprocess
 import time
 from collections import Counter
@@ -68,6 +69,39 @@ def test_a_server_stays_away_until_the_witness_is_full(new_machine, work):
         a.power_off()
         b.wait_for_members(3)
         assert [key for key in stored if send(b, "GET", key).body != body_of(key)] == []
+
+
+def test_a_server_that_fails_again_before_it_has_its_single_copies_is_replaced_as_usual(new_machine, work):
+    """`recover` demanded `--give-up`, although that server held no single copy."""
+    a, b, w = machines = list(map(new_machine, "abw"))
+    keys = [f"{number}-{2 * MIB}" for number in range(WITNESS_DISK_MIB)]
+    with small_disk(work / "w", WITNESS_DISK_MIB * MIB), founded(machines, work, 1) as launch:
+        b.power_off()
+        a.wait_for(a.findings, lambda found: found.keys() & {"witness_stands_in", "witness_low"})
+        refused = next(number for number, key in enumerate(keys) if send(a, "PUT", key, body_of(key)).status != 200)
+        a.wait_for(a.findings, lambda found: "witness_full" in found)
+        a.wait_for_proposal()
+        a.holdfast("recover", "--yes")
+        assert send(a, "PUT", keys[refused], body_of(keys[refused])).status == 200
+
+        # The handover that follows the return cannot end without the witness.
+        epoch = a.status()["epoch"]
+        w.launcher.send_signal(signal.SIGSTOP)
+        launch(b)
+        a.wait_for(a.status, lambda status: status["epoch"] > epoch)
+        b.power_off()
+        w.launcher.send_signal(signal.SIGCONT)
+        a.wait_for(a.status, lambda status: {one["name"] for one in status["members"] if one["up"]} == {"a", "w"})
+
+        c = new_machine("c")
+        c.variables["HOLDFAST_TOKEN"] = a.result("cluster", "token")["token"]
+        c.launch(disks(work, c, 1), SHARED, "--join", a.node_address)
+        a.wait_for_members(3)
+        proposal = a.wait_for(lambda: a.get("/v1/cluster/recovery")["proposal"], bool)
+        assert not proposal["gives_up"] and "may be undone" not in str(proposal), proposal
+        a.holdfast("recover", "--yes")
+        wait_for_green(a)
+        assert lacking(work, c, keys[: refused + 1]) == []
 
 
 @pytest.mark.heavy

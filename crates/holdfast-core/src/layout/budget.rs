@@ -77,9 +77,9 @@ impl Layout {
     #[must_use]
     pub fn budget(&self, facts: &CodeFacts, losses: &Losses) -> Budget {
         let (quorums, lost) = (self.quorums_of(facts), self.lost_members(&losses.down, facts));
-        let cover = self.cover(&lost, &quorums, facts.planted);
+        let cover = self.cover_with(&lost, &quorums, facts);
         let unsound = self.unsound_members(&(&lost | &losses.damaged), facts);
-        let durable_disks = match self.cover(&unsound, &quorums, facts.planted) {
+        let durable_disks = match self.cover_with(&unsound, &quorums, facts) {
             Some(Cover::Count { left }) => left.saturating_sub(self.fall_at_settling(facts)),
             _ => 0,
         };
@@ -89,7 +89,7 @@ impl Layout {
         // Damage fails only requests for the damaged objects, so it does not change the reported `Service`.
         let with_damaged = self.unsound_members(&lost, facts);
         let is_exceeded_by_damage =
-            has_undecided && with_damaged != lost && self.cover(&with_damaged, &quorums, facts.planted).is_none();
+            has_undecided && with_damaged != lost && self.cover_with(&with_damaged, &quorums, facts).is_none();
 
         let sets = self.home_sets(facts);
         let spare_homes = |(homes, needed): &HomeSet<'_>| {

@@ -167,7 +167,11 @@ impl Layout {
         let lost = if removes {
             self.at_risk_with(&gone, quorums, facts)
         } else {
-            self.at_risk(&gone, quorums)
+            let only_returned = CodeFacts {
+                returned: facts.returned.clone(),
+                ..CodeFacts::default()
+            };
+            self.at_risk_with(&gone, quorums, &only_returned)
         };
         old.gives_up |= change.gives_up || change.force.is_some();
         if !lost.is_empty() && !old.gives_up {

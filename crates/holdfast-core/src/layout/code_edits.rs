@@ -30,6 +30,8 @@ pub struct CodeFacts {
     /// Members that may hold the only copies of a chunk whose coded write fell back to copies, in any partition.
     /// Members that hold hints without being an old home count too.
     pub stray_holders: BTreeSet<NodeId>,
+    /// The members that lack the single copies which the running handover gives them (rule W3). Empty if unknown.
+    pub returned: BTreeSet<NodeId>,
     /// Whether some member holds hints. A write that was acknowledged in a single zone always leaves one (rule Z2).
     pub has_hints: bool,
     /// Whether some member may lack format level 8, in which case the layout must not list recalled members.

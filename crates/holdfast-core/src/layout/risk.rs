@@ -24,16 +24,11 @@ fn fatal_losses(code: Code, quorums: &QuorumsInUse) -> usize {
 
 impl Layout {
     /// The partitions in which these members may hold the only copies of a write, or too many of its fragments.
-    #[must_use]
-    pub fn at_risk(&self, gone: &[NodeId], quorums: &QuorumsInUse) -> Vec<Partition> {
-        self.at_risk_with(gone, quorums, &CodeFacts::default())
-    }
-
-    /// Like [`Layout::at_risk`], but also counts refilling and damaged members and the holders of strays.
+    /// The refilling and damaged members in `facts` count too, and so do the holders of strays.
     #[must_use]
     pub fn at_risk_with(&self, gone: &[NodeId], quorums: &QuorumsInUse, facts: &CodeFacts) -> Vec<Partition> {
         let lost = self.unsound_members(&gone.iter().copied().collect(), facts);
-        if self.cover(&lost, quorums, facts.planted).is_some() {
+        if self.cover_with(&lost, quorums, facts).is_some() {
             return Vec::new();
         }
         let mut incomplete = Vec::from_iter(facts.refilling.iter().chain(&facts.damaged).copied());
@@ -60,8 +55,10 @@ impl Layout {
     /// Whether these members may hold the only copies of a change of the registry.
     #[must_use]
     pub fn is_registry_at_risk(&self, gone: &[NodeId]) -> bool {
-        self.partitions()
-            .any(self.loses_copies(gone, &[], &[(N_ALL, N_ALL)].into()))
+        // Accepted single copies concern no rows (rule W3).
+        let at_rest = self.follows_single_copies().then(|| self.at_rest());
+        let layout = at_rest.as_ref().unwrap_or(self);
+        (self.partitions()).any(layout.loses_copies(gone, &[], &[(N_ALL, N_ALL)].into()))
     }
 
     /// Returns a test of whether removing the `gone` members may lose all copies of a write in a partition. Refilling

@@ -10,7 +10,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::layout::codes::CodeChoice;
-use crate::layout::{CodeFacts, DEFAULT_BUCKET, Layout, LayoutRefusal, Member, MemberRole, MovingChunks, N_DEFAULT};
+use crate::layout::{
+    CodeFacts, Cover, DEFAULT_BUCKET, Layout, LayoutRefusal, Member, MemberRole, MovingChunks, N_DEFAULT, QuorumsInUse,
+};
 use crate::types::ids::{BucketId, NodeId};
 
 /// How many copies a chunk has beside a witness. They lie on the members that precede it in the preference list.
@@ -126,19 +128,49 @@ impl Layout {
     }
 
     /// Whether losing these members exceeds the budget only because single copies were accepted, and the handover after
-    /// that has not ended. All records and small bodies then survive. The layout no longer says which server was absent,
-    /// so it cannot tell whether the single copies lie on these members.
+    /// that has not ended. All records and small bodies then survive.
     #[must_use]
     pub fn risks_only_single_copies(&self, lost: &[NodeId], facts: &CodeFacts) -> bool {
         self.follows_single_copies() && {
             let unsound = self.unsound_members(&lost.iter().copied().collect(), facts);
-            let at_rest = Self {
-                moving: None,
-                ..self.clone()
-            };
             let quorums = self.quorums_of(facts);
-            self.cover(&unsound, &quorums, facts.planted).is_none()
-                && at_rest.cover(&unsound, &quorums, facts.planted).is_some()
+            self.cover_with(&unsound, &quorums, facts).is_none()
+                && self.at_rest().cover(&unsound, &quorums, facts.planted).is_some()
+        }
+    }
+
+    pub(super) fn at_rest(&self) -> Self {
+        Self {
+            moving: None,
+            ..self.clone()
+        }
+    }
+
+    /// Like [`Self::cover`], but also judges as if the returned members were still uncovered. That is as safe, because
+    /// every chunk since their return has two copies, and the handover only adds copies.
+    pub(crate) fn cover_with(
+        &self,
+        lost: &BTreeSet<NodeId>,
+        quorums: &QuorumsInUse,
+        facts: &CodeFacts,
+    ) -> Option<Cover> {
+        self.cover(lost, quorums, facts.planted).or_else(|| {
+            let knows_returned = self.follows_single_copies() && !facts.returned.is_empty();
+            let at_rest = knows_returned.then(|| self.at_rest())?;
+            at_rest.cover(&(lost | &facts.returned), quorums, facts.planted)
+        })
+    }
+
+    /// The members whose return is the only reason for the running handover, given those of `before`. The result is
+    /// empty if a layout was skipped, or if a change of homes moves chunks as well.
+    pub(crate) fn returned_members(&self, before: &Self, earlier: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let is_successor = (self.era(), self.epoch()) == (before.era(), before.epoch() + 1);
+        let has_settled = before.is_joint() && !self.is_joint();
+        let has_other_reason = has_settled || before.is_moving_chunks() && earlier.is_empty();
+        if is_successor && self.follows_single_copies() && !has_other_reason {
+            earlier | &(&before.uncovered - &self.uncovered)
+        } else {
+            BTreeSet::new()
         }
     }
 

@@ -200,7 +200,7 @@ impl<'a> LayoutStep<'a> {
     fn judge_losses(&self, down: &BTreeSet<NodeId>) -> (BTreeSet<NodeId>, Option<Cover>) {
         let (layout, facts) = (self.layout(), self.code_facts());
         let lost = layout.lost_members(down, &facts);
-        let cover = layout.cover(&lost, &self.buckets().registry().quorums(layout), facts.planted);
+        let cover = layout.cover_with(&lost, &self.buckets().registry().quorums(layout), &facts);
         (lost, cover)
     }
 
@@ -212,7 +212,7 @@ impl<'a> LayoutStep<'a> {
             layout.unsound_members(down, &facts),
             self.buckets().registry().quorums(layout),
         );
-        layout.cover(&unsound, &quorums, facts.planted).ok_or_else(|| {
+        layout.cover_with(&unsound, &quorums, &facts).ok_or_else(|| {
             let (lost, cover) = self.judge_losses(down);
             cover.and_then(|_| unsound.difference(&lost).next().copied())
         })

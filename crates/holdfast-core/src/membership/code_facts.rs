@@ -17,6 +17,7 @@ pub(crate) fn code_facts(
 ) -> CodeFacts {
     let mut facts = CodeFacts {
         buckets: registry.buckets().map(|bucket| bucket.settings).collect(),
+        returned: membership.returned.clone(),
         planted,
         ..CodeFacts::default()
     };

@@ -10,6 +10,7 @@ mod half;
 mod levels;
 mod links;
 mod observer;
+mod returned;
 pub(crate) mod unresponsive;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,8 @@ pub(crate) struct Membership {
     /// Members that this node has a connection to.
     connected: BTreeSet<NodeId>,
     stored_levels: BTreeMap<NodeId, u64>,
+    /// See [`crate::layout::CodeFacts::returned`].
+    pub(crate) returned: BTreeSet<NodeId>,
     unresponsive: UnresponsivePeers,
     pub(crate) links: Links,
     pub(crate) response_times: ResponseTimes,
@@ -57,6 +60,7 @@ impl Membership {
             chord: ChordNode::new(config.node, members),
             connected: BTreeSet::new(),
             stored_levels: levels::stored_levels(storage),
+            returned: returned::stored_returned(storage, config.layout.stamp()),
             unresponsive: UnresponsivePeers::default(),
             links: Links::default(),
             response_times: ResponseTimes::default(),

@@ -68,6 +68,12 @@ impl Node {
         code_facts(&self.config.layout, &self.membership, buckets.registry(), None)
     }
 
+    /// See [`CodeFacts::returned`].
+    #[must_use]
+    pub const fn returned_members(&self) -> &BTreeSet<NodeId> {
+        &self.membership.returned
+    }
+
     /// The members whose removal this node has proposed or voted for. They count as lost even if they are up, because
     /// the removal may be chosen at any moment (rule T1).
     #[must_use]

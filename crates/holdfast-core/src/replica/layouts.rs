@@ -223,6 +223,10 @@ impl Layouts<'_> {
         };
         self.set_handover(stage);
         self.disk.forget_layout();
+        let layout = self.layout();
+        if let Some(batch) = self.io_mut().membership.note_returned(before, layout) {
+            self.disk.write_vote(batch);
+        }
     }
 
     pub(crate) fn set_handover(&mut self, stage: HandoverStage) {

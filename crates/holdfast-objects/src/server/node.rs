@@ -109,6 +109,7 @@ impl Server for NodeServer {
             load: node.load(),
             not_caught_up: node.not_caught_up(),
             pending_removals: node.pending_removals(),
+            returned: node.returned_members(),
         }
     }
 

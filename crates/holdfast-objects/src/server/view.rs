@@ -45,6 +45,8 @@ pub struct ClusterView {
     pub not_caught_up: Vec<NodeId>,
     /// Members whose removal this node has proposed or voted for.
     pub pending_removals: BTreeSet<NodeId>,
+    /// Members that have returned after single copies were accepted, and may still lack those (rule W3).
+    pub returned: BTreeSet<NodeId>,
 }
 
 impl ClusterView {
@@ -121,6 +123,7 @@ impl ClusterView {
             load: NodeLoad::default(),
             not_caught_up: Vec::new(),
             pending_removals: BTreeSet::new(),
+            returned: BTreeSet::new(),
             registered_with: None,
         }
     }

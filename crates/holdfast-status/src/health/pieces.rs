@@ -61,6 +61,7 @@ impl ClusterHealth<'_> {
             buckets: self.buckets.iter().map(|(_, row)| *row).collect(),
             refilling: those(&|member| self.lacks_fragments(member)),
             damaged: self.damaged_members(),
+            returned: self.view.returned.clone(),
             stray_holders: those(&|member| {
                 piece_facts(member).holds_strays || is_unknown(member) || is_newcomer_with_hints(member)
             }),

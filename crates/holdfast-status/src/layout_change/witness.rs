@@ -24,7 +24,7 @@ const HOSTS_FOR_MAJORITY: usize = 3;
 
 /// What a loss risks if [`Layout::risks_only_single_copies`] holds. It has no full stop.
 pub(crate) const ONLY_SINGLE_COPIES_AT_RISK: &str = "Records, deletions and small objects are safe. Only large objects \
-    that still have a single copy are at risk, and none is on the server that was away when single copies were accepted";
+    that still have a single copy are at risk, and those lie on the server that stayed up when single copies were accepted";
 
 /// Whether `next` has a witness that has not finished copying the records.
 pub(crate) fn gets_new_witness(before: &Layout, next: &Layout) -> bool {

@@ -504,6 +504,39 @@ fn single_copies_keep_no_member_from_setting_its_rows_aside() {
 }
 
 #[test]
+fn only_an_unbroken_line_of_layouts_tells_who_has_returned() {
+    let (layout, nobody) = (founded([1, 1]), BTreeSet::new());
+    let accepted = edited(&layout, &[AcceptSingleCopies(vec![SECOND])]);
+    let returned = accepted.after_return(|_| true).expect("all are up");
+    let known = returned.returned_members(&accepted, &nobody);
+    assert_eq!(known, [SECOND].into());
+    let is_safe = |layout: &Layout, returned: &BTreeSet<NodeId>, gone: &[NodeId]| {
+        let facts = CodeFacts {
+            returned: returned.clone(),
+            ..CodeFacts::default()
+        };
+        layout.at_risk_with(gone, &quorums(), &facts).is_empty()
+    };
+    assert!(is_safe(&returned, &known, &[SECOND]) && !is_safe(&returned, &nobody, &[SECOND]));
+    assert!(!is_safe(&returned, &known, &[FIRST]) && !is_safe(&returned, &known, &[SECOND, WITNESS]));
+
+    let joined = with_spares(&returned, &[NEW_SERVER]);
+    assert_eq!(joined.returned_members(&returned, &known), known);
+    assert_eq!(joined.returned_members(&accepted, &nobody), nobody);
+    // After a change of homes, a former home may hold the second copy of any chunk.
+    let joint = edited(&joined, &[Add(NEW_SERVER)]);
+    assert_eq!(settled(&joint).returned_members(&joint, &known), nobody);
+    // Now each server may hold single copies.
+    let other = edited(&returned, &[AcceptSingleCopies(vec![FIRST])]);
+    let again = other.after_return(|_| true).expect("all are up");
+    let both = again.returned_members(&other, &known);
+    for gone in [FIRST, SECOND] {
+        assert!(!is_safe(&other, &known, &[gone]) && !is_safe(&again, &both, &[gone]));
+    }
+    assert_eq!(again.returned_members(&other, &nobody), nobody);
+}
+
+#[test]
 fn an_uncovered_server_that_is_replaced_is_uncovered_no_more() {
     let layout = with_spares(&founded([1, 1]), &[NEW_SERVER]);
     let accepted = edited(&layout, &[AcceptSingleCopies(vec![SECOND])]);

@@ -44,6 +44,12 @@ impl RunningNode {
         self.inner.lock_core().node.code_facts()
     }
 
+    /// See [`CodeFacts::returned`].
+    #[must_use]
+    pub fn returned_members(&self) -> BTreeSet<NodeId> {
+        self.inner.lock_core().node.returned_members().clone()
+    }
+
     /// The members whose removal this node has proposed or voted for.
     #[must_use]
     pub fn pending_removals(&self) -> BTreeSet<NodeId> {

@@ -2,6 +2,7 @@
 //! looking at which machines hold them.
 
 mod last_copies;
+mod returned;
 
 use std::ops::Range;
 

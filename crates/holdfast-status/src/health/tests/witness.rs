@@ -378,6 +378,11 @@ fn single_copies_are_counted_until_the_server_has_them() {
                 "{text}"
             );
         }
+        let mut story = story;
+        let away = story.view.members.iter().filter(|member| !member.up);
+        story.view.returned = away.map(|member| member.id).collect();
+        let text = format!("{} {}", story.diagnosis().risk, story.budget());
+        assert!(!text.contains("at risk") && !text.contains("exist only"), "{text}");
         let witness = story.witness() as usize;
         let risk = story.down(witness, 60).diagnosis().risk;
         assert!(
