@@ -1,7 +1,8 @@
 //! Judges all versions of all buckets, page by page, and marks the lost ones (rule U1). A repair and the last check of a
 //! salvage both take this walk. It keeps no state, so a caller may fetch the pages one by one.
 //!
-//! **Weak**: a listing that fails leaves the rest of its bucket unchecked.
+//! **Weak**: a listing that fails leaves the rest of its bucket unchecked. The buckets are those that a majority lists, so
+//! after that majority has skipped its refill, the walk misses the buckets that it has not copied yet.
 
 use std::sync::Arc;
 
