@@ -3,7 +3,8 @@
 As in `damage/intact.py`, a file consists of units that each have a checksum. A unit that a step has hit counts as destroyed, in
 every copy of its file.
 
-**Weak**: the bytes of a removed row stay in its file, and count as intact.
+**Weak**: the bytes of a removed row stay in its file. They count as intact, unless a journal shows that a former home has dropped the
+record of an object without versions.
 """
 
 import re
@@ -17,12 +18,13 @@ from fixtures.pieces import pieces_in
 UNIT_STARTS = re.compile(rb"LSM\x03|BLOB|META|" + re.escape(files.BATCH_TRAILER))
 # A row's key is followed by its checksum, so these bytes tell one write of a key from the others.
 TRACE_BYTES = 32
+# A journal's item that removes a record, up to the name in its key: the tags, the keyspace, three lengths, the partition and the bucket.
+RECORD_REMOVAL = rb"\x02\x01\x00\x02\x00{7}..\x00{8}.{12}"
 
 
-def row_files(directory, *patterns):
-    """The files of a store, and of the rows that it has set aside."""
-    homes = ("store/rows", "store/old-copy-*/rows")
-    return sorted(path for home in homes for pattern in patterns for path in directory.glob(f"{home}/{pattern}"))
+def stores(directories):
+    """The rows of each directory, and those that it has set aside."""
+    return [path for directory in directories for path in sorted(directory.glob("store/old-copy-*/rows")) + [directory / "store/rows"]]
 
 
 def content(path):
@@ -32,13 +34,19 @@ def content(path):
 
 
 def journals(directories):
-    return b"".join(content(path) for directory in directories for path in row_files(directory, "*.jnl"))
+    return b"".join(content(path) for store in stores(directories) for path in files.numbered(store, "*.jnl"))
 
 
 def new_traces(name, before, after):
     """The traces of a write that has no bytes of its own choice, such as a deletion, from the journals before and after it."""
     mark = name[-MARK_LENGTH:].encode()
     return {trace for found in re.finditer(mark, after) if (trace := after[found.start() : found.end() + TRACE_BYTES]) not in before}
+
+
+def after_removal(name, journal):
+    """The journal behind the last removal of an object's record, or None if there is no such removal."""
+    ends = [found.end() for found in re.finditer(RECORD_REMOVAL + re.escape(name.encode()) + b"\0\0", journal, re.DOTALL)]
+    return journal[ends[-1] :] if ends else None
 
 
 def piece_bytes(piece):
@@ -56,21 +64,27 @@ class Evidence:
         first, end = max(at for at in starts if at <= span.start), min(at for at in starts if at >= span.stop)
         self.rotten_units.append(content(path)[first:end])
 
-    def rows(self, directories):
-        paths = [path for directory in directories for path in row_files(directory, "*.jnl", "keyspaces/*/tables/*", "keyspaces/*/blobs/*")]
-        data = b"".join(map(content, paths))
+    def intact(self, store, patterns=("*.jnl", "keyspaces/*/tables/*", "keyspaces/*/blobs/*")):
+        data = b"".join(content(path) for pattern in patterns for path in files.numbered(store, pattern))
         for unit in filter(None, self.rotten_units):
             data = data.replace(unit, b"")
         return data
 
     def with_record(self, ledger, directories):
         """The subjects whose last write has an intact record in one of the directories."""
-        rows = self.rows(directories)
-        return {subject for subject in ledger if any(trace in rows for trace in ledger.last(subject).traces)}
+        found = set()
+        for store in stores(directories):
+            rows, journal = self.intact(store), self.intact(store, ["*.jnl"])
+            for subject in ledger:
+                write = ledger.last(subject)
+                later = after_removal(subject.name, journal) if subject.kind == "object" and write.state and not subject.version else None
+                if any(trace in (rows if later is None else later) for trace in write.traces):
+                    found.add(subject)
+        return found
 
     def whole(self, ledger, directories):
         """Those of them whose body is intact, too. No key has more than one body in pieces, or more than one chunk."""
-        rows, indexes, keys = self.rows(directories), defaultdict(set), set()
+        rows, indexes, keys = b"".join(map(self.intact, stores(directories))), defaultdict(set), set()
         for piece in (piece for directory in directories for piece in pieces_in(directory)):
             if piece_bytes(piece) not in self.rotten_pieces:
                 indexes[piece.key].add(piece.index)
