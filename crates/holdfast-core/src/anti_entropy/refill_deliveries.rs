@@ -103,8 +103,7 @@ impl Delivered {
         );
         self.hints_of
             .extend(members.filter(|node| is_heard(*node) && !holders.contains(node)));
-        let has_majority =
-            2 * step.layout().voters().filter(|voter| step.is_up(*voter)).count() > step.layout().voters().count();
+        let has_majority = step.layout().has_voter_majority(|voter| step.is_up(*voter));
         self.knows_all_buckets = has_majority && !step.disk().abstains() && !step.buckets().is_registry_damaged();
         // Require zero strays, because the finding that no home needs them may predate the loss of the disk.
         let has_no_old_strays = self.own_strays || step.chunks().pieces().strays.count == 0;

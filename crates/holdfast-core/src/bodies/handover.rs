@@ -33,8 +33,8 @@ pub(crate) struct HeldChunk<'a> {
 #[derive(Default)]
 pub(crate) struct ChunkPage<'a> {
     pub(crate) chunks: Vec<HeldChunk<'a>>,
-    /// The page's chunks that are erasure-coded, of which this disk still holds fragments, whose only home is another
-    /// member, or of which this former home has a damaged copy.
+    /// The page's chunks that are erasure-coded, of which this disk still holds fragments, whose homes are so few
+    /// that they must read their copies (rule U2), or of which this former home has a damaged copy.
     pub(crate) coded: Vec<StoredChunk>,
     /// The number of partitions that may have more chunks to hand over than this page contains.
     pub(crate) incomplete_partitions: u64,

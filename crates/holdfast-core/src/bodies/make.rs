@@ -5,7 +5,8 @@
 //! fragment holds, and cuts or encodes that. A new piece keeps the header and the checksums of its sources.
 //!
 //! **Invariants.** A home confirms only the piece that its own layout wants on it, and only while it has the
-//! asker's stamp. The only home of a chunk first reads its copy, because the asker is about to drop the last other one.
+//! asker's stamp. Where a chunk has one home, or the cluster two members, a home first reads its copy, because the asker
+//! is about to drop one that may be the last intact one (rule U2).
 //! A request waits in the replica's `MakeQueue` until there is memory for it (promise P8).
 
 use alloc::boxed::Box;

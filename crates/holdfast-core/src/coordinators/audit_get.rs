@@ -16,14 +16,14 @@ use crate::bodies::placement::possible_holders;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
-use crate::replica::step::{About, Step};
+use crate::replica::step::Step;
 use crate::types::bucket::BucketSettings;
 use crate::types::ids::{Dot, NodeId, RequestId};
 use crate::types::place::Place;
 use crate::types::record::{Record, Sibling};
 use crate::wire::message::{Message, OpId, ReadResult, Refusal};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
-use crate::wire::request::{Answer, Get, GetOutcome, PAST_DAMAGE, ReadFault, ReadGap, WantedBodies};
+use crate::wire::request::{Answer, Get, GetOutcome, PAST_DAMAGE, ReadFault, ReadGap};
 
 pub(crate) struct AuditGetOp {
     id: OpId,
@@ -95,24 +95,12 @@ impl AuditGetOp {
     }
 
     fn ask(&self, step: &mut CoordinatorStep<'_>, member: NodeId) {
-        let (bodies, request) = if self.found.damaged.contains(&member) {
-            (WantedBodies::None, PAST_DAMAGE)
+        let request = if self.found.damaged.contains(&member) {
+            PAST_DAMAGE
         } else {
-            (WantedBodies::All, RequestId::default())
+            RequestId::default()
         };
-        let read = Message::Read {
-            op: self.id,
-            place: self.place.clone(),
-            known: None,
-            bodies,
-            to_merge: true,
-            versions: None,
-        };
-        let about = About {
-            request,
-            ..About::default()
-        };
-        step.send(member, read, about);
+        step.ask_for_copy(member, self.id, self.place.clone(), request);
     }
 
     fn advance(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {

@@ -86,7 +86,7 @@ impl Layout {
             let (old, new) = (self.old_list(partition, N_ALL), next.old_list(partition, N_ALL));
             (1..=new.len()).any(|n| !is_up(new[n - 1]) && old.iter().take(n).all(|home| *home != new[n - 1]))
         };
-        2 * next.voters().filter(|voter| !is_up(*voter)).count() > next.voters().count()
+        next.has_voter_majority(|voter| !is_up(*voter))
             || next.serving().any(|member| is_absent_newcomer(member.id))
             || next.copies != self.copies
             || next.gives_up()

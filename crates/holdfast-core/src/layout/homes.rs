@@ -150,6 +150,11 @@ impl Layout {
         self.remaining(if are_given_up { self.old_serving() } else { voters })
     }
 
+    /// Whether `is_counted` holds for a majority of the voters.
+    pub fn has_voter_majority(&self, is_counted: impl Fn(&NodeId) -> bool) -> bool {
+        self.voters().filter(is_counted).count() >= majority(self.voters().count())
+    }
+
     /// The members that served in the last settled layout, and were not given up. Without a witness they are the
     /// voters.
     pub fn old_members(&self) -> impl Iterator<Item = NodeId> + '_ {

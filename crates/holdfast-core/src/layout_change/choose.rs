@@ -17,7 +17,6 @@ use crate::types::invariant::invariant;
 use crate::types::member::facts::Trust;
 use crate::types::paxos::Ballot;
 use crate::types::planted::Planted;
-use crate::types::quorum::majority;
 use crate::types::random::SeededRandom;
 use crate::wire::effect::{ClientToken, Effect};
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
@@ -211,7 +210,7 @@ impl Operation<LayoutLayer> for ChooseOp {
                 .chain(vote.accepted)
                 .max_by_key(|(ballot, _)| *ballot);
         }
-        if self.votes.len() < majority(step.layout().voters().count()) {
+        if !step.layout().has_voter_majority(|voter| self.votes.contains(voter)) {
             return Progress::Until(self.wake_us);
         }
         invariant!(

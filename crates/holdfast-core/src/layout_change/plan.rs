@@ -8,7 +8,6 @@ use crate::registry::Registry;
 use crate::types::ids::NodeId;
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
-use crate::types::quorum::majority;
 use crate::wire::LEVEL_OF_0_5;
 
 /// The layout that a change would produce, or the reason why the change is refused.
@@ -26,10 +25,7 @@ pub(crate) fn plan(
             .is_some_and(|facts| facts.trust == Trust::Filling)
     };
     let can_vote = |node: &NodeId| membership.is_up(*node) && !is_filling(*node);
-    match (
-        layout.voters().filter(can_vote).count() >= majority(layout.voters().count()),
-        change.force,
-    ) {
+    match (layout.has_voter_majority(can_vote), change.force) {
         (true, Some(_)) => return Err(LayoutRefusal::HasMajority),
         (false, None) => return Err(LayoutRefusal::NoMajority),
         _ => {}

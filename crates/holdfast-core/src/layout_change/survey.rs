@@ -11,7 +11,6 @@ use crate::replica::step::Step;
 use crate::types::bucket::Copies;
 use crate::types::ids::NodeId;
 use crate::types::planted::Planted;
-use crate::types::quorum::majority;
 use crate::wire::layout_message::{LayoutReply, LayoutReport, LayoutRequest};
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
@@ -69,7 +68,7 @@ impl SurveyOp {
             return Some(next);
         }
         // Needs reports from a majority of the voters, which knows every bucket, and so every N that must be filled.
-        let heard = layout.voters().filter(|voter| self.reports.contains_key(voter)).count();
+        let has_majority = layout.has_voter_majority(|voter| self.reports.contains_key(voter));
         let copies: BTreeSet<u8> = self
             .reports
             .values()
@@ -84,7 +83,7 @@ impl SurveyOp {
         // For buckets whose N is changing, any report of complete copying counts: the layout names them to all.
         let has_filled = |node| self.reports.get(&node).is_some_and(|report| report.is_filled);
         let is_ready = (!layout.sends_chunks_first() || layout.old_members().all(has_handed_over))
-            && heard >= majority(layout.voters().count())
+            && has_majority
             && copies.iter().all(|n| layout.may_settle(*n, |node| is_filled(node, *n)))
             && layout
                 .changing_copies()

@@ -26,6 +26,7 @@ use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, Message, MessageHeader, MultipartRow, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::piece_message::{PieceReply, PieceRequest};
+use crate::wire::request::{PAST_DAMAGE, WantedBodies};
 
 /// The pause before a load of rows that was refused is retried, in milliseconds.
 pub(crate) const LOAD_AGAIN_MS: u64 = 100;
@@ -380,6 +381,32 @@ pub(crate) trait Step<'a> {
     fn send(&mut self, to: NodeId, message: Message, about: About) {
         let envelope = self.io().envelope(message, about);
         self.io_mut().post(to, envelope);
+    }
+
+    /// Asks a member for its whole copy of a key. `request` selects the kind of read. One that goes past damage names no
+    /// bodies, so that a member of release 0.5.0, which ignores `request`, still answers with an intact record.
+    fn ask_for_copy(&mut self, to: NodeId, op: OpId, place: Place, request: RequestId) {
+        let bodies = if request == PAST_DAMAGE {
+            WantedBodies::None
+        } else {
+            WantedBodies::All
+        };
+        let read = Message::Read {
+            op,
+            place,
+            known: None,
+            bodies,
+            to_merge: true,
+            versions: None,
+        };
+        self.send(
+            to,
+            read,
+            About {
+                request,
+                ..About::default()
+            },
+        );
     }
 
     fn ask_about_piece(&mut self, to: NodeId, op: OpId, ask: PieceRequest) {

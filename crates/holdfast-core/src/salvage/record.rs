@@ -31,7 +31,7 @@ use crate::types::ids::{Dot, NodeId};
 use crate::types::quorum::majority;
 use crate::types::record::{Record, Sibling};
 use crate::wire::message::{Message, OpId, ReadResult, Refusal, repair_write};
-use crate::wire::request::{PAST_DAMAGE, RECALL_READ, WantedBodies};
+use crate::wire::request::{PAST_DAMAGE, RECALL_READ};
 use crate::wire::salvage::{Recollection, RecordOffer, SalvageOutcome};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -343,24 +343,7 @@ impl Task for RecordTask {
             }
             return step.send(member, Message::Write(repair_write(op, place, record, bodies)), about);
         }
-        let (bodies, request) = if is_damaged {
-            (WantedBodies::None, PAST_DAMAGE)
-        } else {
-            (WantedBodies::All, RECALL_READ)
-        };
-        let read = Message::Read {
-            op,
-            place,
-            known: None,
-            bodies,
-            to_merge: true,
-            versions: None,
-        };
-        let about = About {
-            request,
-            ..About::default()
-        };
-        step.send(member, read, about);
+        step.ask_for_copy(member, op, place, if is_damaged { PAST_DAMAGE } else { RECALL_READ });
     }
 
     fn take_reply(&mut self, from: NodeId, reply: Message) -> bool {

@@ -312,9 +312,8 @@ impl Disk<'_> {
         let is_patient = self.now().mono_us < patient_until_us;
         let members = self.layout().members().iter().map(|member| member.id);
         let answered = |node: &NodeId| *node == self.me() || self.state.trust.answered.contains_key(node);
-        let is_majority = || 2 * self.layout().voters().filter(answered).count() > self.layout().voters().count();
         let is_awaited = |node: &NodeId| is_patient && !answered(node) && !self.membership().gossip.is_down(*node);
-        if members.clone().any(|node| is_awaited(&node)) || !is_majority() {
+        if members.clone().any(|node| is_awaited(&node)) || !self.layout().has_voter_majority(answered) {
             return;
         }
         if self.state.identity.disk == DataState::New {

@@ -1,7 +1,8 @@
 //! Confirms and stores the rows that come to this node in a layout change, and mends its damaged copies from them (rules
 //! L5, U2).
 //!
-//! **Invariant**: a key's only home confirms a copy only after it has read the record and all its bodies.
+//! **Invariant**: where a key has one home, or the cluster two members, a home confirms a copy only after it has read the
+//! record and all its bodies.
 
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::copies::MissingBody;

@@ -48,7 +48,7 @@ impl RunningNode {
             }
             let layout = self.layout();
             let is_reached = |id: &_| *id == self.node() || peers.is_up(*id);
-            if 2 * layout.voters().filter(is_reached).count() > layout.voters().count() {
+            if layout.has_voter_majority(is_reached) {
                 return Ok(());
             }
             if Instant::now() >= until {
