@@ -21,6 +21,7 @@ use crate::types::event::ClusterEvent;
 use crate::types::ids::{Dot, NodeId};
 use crate::types::invariant::invariant;
 use crate::types::place::Place;
+use crate::types::quorum::{QuorumState, Vote, majority};
 use crate::types::record::Record;
 use crate::types::storage::{Batch, ReadError};
 use crate::wire::load::{KeyChange, KeyRows, Load};
@@ -167,7 +168,10 @@ impl ReadRepairOp {
             .collect();
         let complete = merged.has_bodies_in(&bodies);
         if self.is_own_damaged && self.has_read_all_homes(step) && !(complete && self.is_mended_by(&merged)) {
-            step.rows_mut().note_beyond_repair(&self.place);
+            let mut intact = (step.layout()).tally(self.place.partition, self.place.copies(self.n), majority);
+            self.answered.iter().for_each(|home| intact.set(*home, Vote::Yes));
+            step.rows_mut()
+                .note_beyond_repair(&self.place, intact.verdict() == QuorumState::Met);
         }
         if merged.context().is_empty() || !complete {
             self.is_partial |= self.is_own_damaged || !complete;

@@ -125,7 +125,9 @@ impl LeaveHintsOp {
         missed: &[NodeId],
         content_ms: u64,
     ) {
-        if missed.is_empty() || copy.record.context().is_empty() || step.is_planted(Planted::MissedWriteNotHinted) {
+        // A round may choose a record whose body is lost, which no stand-in would take.
+        let is_storable = !copy.record.context().is_empty() && copy.has_all_bodies();
+        if missed.is_empty() || !is_storable || step.is_planted(Planted::MissedWriteNotHinted) {
             return;
         }
         let op = Self {

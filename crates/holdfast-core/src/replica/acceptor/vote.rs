@@ -3,12 +3,16 @@
 //! **Invariants**: a vote is answered only when it is synced. A home that may have forgotten a vote
 //! does not vote (rule C6). Only a commit changes the record, so readers and anti-entropy never meet
 //! a value that was not chosen.
+//!
+//! A round decides by records alone, and carries bodies only for the homes that lack them. So it goes on without a body
+//! that no home can repair, or else the key could never be overwritten or deleted (rule U1).
 
 use alloc::boxed::Box;
 
 use crate::replica::acceptor::Acceptor;
 use crate::replica::acceptor::receipts::receipt_key;
 use crate::replica::acceptor::rejoin::RejoinOp;
+use crate::replica::rows::copies::MissingBody;
 use crate::replica::rows::held::Held;
 use crate::replica::rows::versions::show::VersionsRead;
 use crate::replica::step::{About, Step};
@@ -16,9 +20,10 @@ use crate::types::fingerprint::Digest;
 use crate::types::ids::{Dot, NodeId, RequestId, SYSTEM_BUCKET, Tick};
 use crate::types::invariant::invariant;
 use crate::types::paxos::round_tick;
+use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::record::Record;
-use crate::types::storage::{Batch, Space, WriteSeq};
+use crate::types::storage::{Batch, ReadError, Space, WriteSeq};
 use crate::types::version::VersionQuestion;
 use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::{Message, MessageHeader, OpId, ReadResult, RecordCopy, Refusal};
@@ -199,13 +204,13 @@ impl Acceptor<'_> {
         let record = match own {
             None => ReadResult::Absent,
             Some((_, digest)) if known == Some(digest) => ReadResult::Same,
-            Some((copy, _)) => ReadResult::Copy(RecordCopy {
-                bodies: self.rows.read_bodies(place, &copy.record, WantedBodies::All)?,
-                record: copy.record,
-            }),
+            Some((copy, _)) => ReadResult::Copy(self.with_bodies(place, copy.record)?),
         };
         let receipts = self.read_receipts(place, requests)?;
-        let shown = versions.map(|question| self.rows.show_versions(&versions_read(round, question)));
+        let shown = versions.map(|question| {
+            self.rows
+                .show_versions_with(&versions_read(round, question), MissingBody::Accepted)
+        });
         // Stale readings of other members' clocks can put the corrected time (rule S4) into the future. Report the earlier
         // of the corrected and the local time, so that no retention expires early (rule V8).
         let wall_ms = self.now().wall_ms.min(self.io().clock.wall_ms);
@@ -226,6 +231,28 @@ impl Acceptor<'_> {
             })),
             seq,
         ))
+    }
+
+    /// A record with its bodies, except those that no home can repair.
+    fn with_bodies(&self, place: &Place, record: Record) -> Result<RecordCopy, ReadError> {
+        match self.rows.read_bodies(place, &record, WantedBodies::All) {
+            Err(ReadError::Corrupt) if self.rows.votes_without_bodies(place) => {
+                self.rows.with_intact_bodies(place, record)
+            }
+            bodies => bodies.map(|bodies| RecordCopy { record, bodies }),
+        }
+    }
+
+    /// Merges a chosen record. A home that refused it for a lost body would leave the round unfinished for ever.
+    fn merge_chosen(&mut self, place: &Place, copy: &RecordCopy, batch: Batch) -> Result<WriteSeq, Refusal> {
+        if !copy.has_all_bodies() {
+            // The repair makes the damage known (rule R5).
+            self.io_mut().follow_ups.read_repairs.push(place.clone());
+        }
+        Ok(self
+            .rows
+            .merge_copy_with(place, copy, batch, MissingBody::Accepted)?
+            .seq)
     }
 
     fn accept(&mut self, round: &RoundId, proposal: &Proposal) -> Voted {
@@ -263,7 +290,7 @@ impl Acceptor<'_> {
         // never records a commit that a power cut has left incomplete.
         for copy in &proposal.versions {
             let place = round.place.of_version(copy.record.version());
-            if let Err(refusal) = self.rows.merge_copy(&place, copy, Batch::default()) {
+            if let Err(refusal) = self.merge_chosen(&place, copy, Batch::default()) {
                 self.io_mut().follow_ups.read_repairs.push(place);
                 return Err(refusal);
             }
@@ -298,7 +325,7 @@ impl Acceptor<'_> {
         let seq = if proposal.copy.record.context().is_empty() {
             self.disk_mut().write_changes(batch)
         } else {
-            self.rows.merge_copy(place, &proposal.copy, batch)?.seq
+            self.merge_chosen(place, &proposal.copy, batch)?
         };
         if let Some(state) = newer {
             self.note_committed(place, state);

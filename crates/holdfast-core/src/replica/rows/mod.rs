@@ -20,7 +20,6 @@ pub(crate) mod versions;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use crate::layout::LayoutStamp;
 use crate::replica::buckets::Buckets;
 use crate::replica::disk::Disk;
 use crate::replica::fingerprints::Fingerprints;
@@ -43,7 +42,7 @@ pub(super) struct RowCache {
     /// Recent client writes that this node stored and that were overwritten since, to recognise retries (rule D7).
     replaced_writes: ReplacedWrites,
     /// The damaged keys whose last repair has read all other homes in vain, with the layout of that repair (rule U2).
-    beyond_repair: BTreeMap<Place, LayoutStamp>,
+    beyond_repair: BTreeMap<Place, moved::BeyondRepair>,
 }
 
 /// Reads, merges, lists and counts the rows that this node holds as a home.

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use crate::layout::LayoutStamp;
 use crate::replica::fingerprints::compared_digest;
 use crate::replica::rows::Rows;
 use crate::replica::rows::counts::count_key;
@@ -31,6 +32,13 @@ const BEYOND_REPAIR_MAX: usize = 8_192;
 
 /// The placeholder digest that a page of moved rows lists for a damaged row.
 pub(crate) const UNREADABLE: Digest = Digest([0; 16]);
+
+/// What the failed repair of a damaged copy has learned from the other homes.
+pub(super) struct BeyondRepair {
+    stamp: LayoutStamp,
+    /// Whether the undamaged homes, which lack the damaged write, are a majority.
+    has_intact_majority: bool,
+}
 
 /// Loads what [`Rows::page_of_rows`] reads, and returns the keys of the page.
 pub(crate) fn load_page(
@@ -125,15 +133,35 @@ impl Rows<'_> {
 
     /// Whether the last repair of this node's damaged copy has read all other homes of the present layout in vain.
     pub(crate) fn is_beyond_repair(&self, place: &Place) -> bool {
-        self.state.beyond_repair.get(place) == Some(&self.layout().stamp())
+        self.failed_repair(place).is_some()
     }
 
-    pub(crate) fn note_beyond_repair(&mut self, place: &Place) {
+    /// Whether this node votes without its damaged bodies, because they are lost and no round could do without it. Beside
+    /// an intact majority it must not: it would spread a write that no client was told of, and hide a readable value.
+    /// A row of the registry must be whole, because members apply its body.
+    pub(in crate::replica) fn votes_without_bodies(&self, place: &Place) -> bool {
+        place.bucket != SYSTEM_BUCKET
+            && self
+                .failed_repair(place)
+                .is_some_and(|found| !found.has_intact_majority)
+    }
+
+    fn failed_repair(&self, place: &Place) -> Option<&BeyondRepair> {
+        (self.state.beyond_repair.get(place)).filter(|found| found.stamp == self.layout().stamp())
+    }
+
+    pub(crate) fn note_beyond_repair(&mut self, place: &Place, has_intact_majority: bool) {
         if self.state.beyond_repair.len() >= BEYOND_REPAIR_MAX {
             self.state.beyond_repair.clear();
         }
         let stamp = self.layout().stamp();
-        self.state.beyond_repair.insert(place.clone(), stamp);
+        self.state.beyond_repair.insert(
+            place.clone(),
+            BeyondRepair {
+                stamp,
+                has_intact_majority,
+            },
+        );
     }
 
     pub(crate) fn note_repair_begun(&mut self, place: &Place) {

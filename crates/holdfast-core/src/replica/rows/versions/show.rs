@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::replica::rows::Rows;
-use crate::replica::rows::copies::wanted_siblings;
+use crate::replica::rows::copies::{MissingBody, wanted_siblings};
 use crate::replica::rows::held::{Held, RowSource};
 use crate::replica::rows::versions::{next_below, read_newest};
 use crate::replica::step::Step;
@@ -48,10 +48,15 @@ impl VersionsHeld {
 
 impl VersionsRead {
     pub(crate) fn load(self) -> Load {
-        Load::scan(self, |versions, mut loader| drop(versions.read(&mut loader)))
+        Load::scan(self, |versions, mut loader| drop(versions.read(&mut loader, &|_| true)))
     }
 
-    fn read(&self, source: &mut impl RowSource) -> Result<Option<VersionsHeld>, Unreadable> {
+    /// `may_lack_body` selects the versions that are shown without a body that is damaged.
+    fn read(
+        &self,
+        source: &mut impl RowSource,
+        may_lack_body: &dyn Fn(&Place) -> bool,
+    ) -> Result<Option<VersionsHeld>, Unreadable> {
         let mut shown = self.read_records(source)?;
         if self.known.is_some_and(|known| known == shown.digest()) {
             return Ok(None);
@@ -65,8 +70,10 @@ impl VersionsRead {
             for sibling in wanted_siblings(record, self.bodies) {
                 if sibling.content.body_length().is_some() {
                     let row = source.row(self.held.bodies(), place.of_version(version).body_key(sibling.dot));
-                    let row = row.and_then(|row| row.ok_or(ReadError::Corrupt));
-                    bodies.push((sibling.dot, row.map_err(|error| (error, Some(version)))?));
+                    match row.and_then(|row| row.ok_or(ReadError::Corrupt)) {
+                        Err(ReadError::Corrupt) if may_lack_body(&place.of_version(version)) => {}
+                        row => bodies.push((sibling.dot, row.map_err(|error| (error, Some(version)))?)),
+                    }
                 }
             }
         }
@@ -112,10 +119,23 @@ impl Rows<'_> {
     /// Returns what this node holds of a key's versions, or `None` if that matches the digest in `read`. A damaged
     /// index is rebuilt, and a home schedules a read repair for a damaged record.
     pub(crate) fn show_versions(&mut self, read: &VersionsRead) -> Result<Option<VersionsHeld>, ReadError> {
-        let mut shown = read.read(&mut self.io().storage());
+        self.show_versions_with(read, MissingBody::Refused)
+    }
+
+    /// Like [`Self::show_versions`], but a vote may leave out bodies that are lost (rule U1).
+    pub(in crate::replica) fn show_versions_with(
+        &mut self,
+        read: &VersionsRead,
+        missing: MissingBody,
+    ) -> Result<Option<VersionsHeld>, ReadError> {
+        let show = |rows: &Self| {
+            let may_lack_body = |place: &Place| missing == MissingBody::Accepted && rows.votes_without_bodies(place);
+            read.read(&mut rows.io().storage(), &may_lack_body)
+        };
+        let mut shown = show(self);
         if shown == Err((ReadError::Corrupt, None)) {
             self.rebuild_index(read.held, &read.place);
-            shown = read.read(&mut self.io().storage());
+            shown = show(self);
         }
         shown.map_err(|(error, version)| {
             if let (ReadError::Corrupt, Some(version), Held::AsHome) = (error, version, read.held) {
