@@ -181,6 +181,35 @@ def test_objects_that_are_rotten_everywhere_hold_up_no_drain(nodes):
     assert a.status()["verdict"] == "data_loss"
 
 
+def test_a_drain_that_damaged_blocks_hold_up_can_be_cancelled(nodes):
+    """The drain waited for ever, and the status said only to keep everything running."""
+    a, _, _ = machines = nodes.grow("bc")
+    put_all(a)
+    for machine in machines:
+        rot(machine, nodes.launch, 3, [], record_of=SMALL[0])
+    a.wait_for_members(3)
+    a.holdfast("cluster", "drain", "b", "c", "--yes", "--no-wait")
+    until(lambda: (a.status()["diagnosis"] or {}).get("kind") == "change_stuck", 120)
+    found = a.status()["diagnosis"]
+    assert "damaged block" in found["problem"]
+    [cancel] = found["next"]["ways"][-1]["steps"]
+    a.holdfast(*cancel["command"][1:], "--yes")
+    assert {member["role"] for member in a.status()["members"]} == {"serving"}
+
+
+def test_a_strict_bucket_overwrites_and_deletes_lost_objects(nodes):
+    """No round could run without the lost body, although the status advised restoring or deleting the objects."""
+    a, lost = nodes.first, SMALL[:2]
+    a.s3().delete_bucket(Bucket=BUCKET)
+    a.holdfast("mb", f"hf://{BUCKET}", "--mode", "strict")
+    put_all(a)
+    rot(a, nodes.launch, 1, lost)
+    assert unreadable(a) == lost
+    assert send(a, "DELETE", lost[0]).status == 204 and send(a, "GET", lost[0]).status == 404
+    assert {send(a, "PUT", key, body_of(key)).status for key in lost} == {200}
+    assert unreadable(a) == []
+
+
 def test_a_server_that_fails_again_after_single_copies_risks_no_record(new_machine, work):
     """The status said that some writes might be lost, and `recover` that deleted objects might return in all data."""
     a, b, w = machines = list(map(new_machine, "abw"))

@@ -35,6 +35,10 @@ STORIES = [
     pytest.param("six-disks 2129: stop a-d4 a-d6; swap a-d1 a-d2 a-d3 a-d5", marks=SOAK),
     # The status advised a restore after a salvage had mended every object.
     pytest.param("six-disks 2196: stop a-d2 a-d4; rot-body a-d1 a-d3 a-d5 a-d6; lose a-d2 a-d4", marks=SOAK),
+    # The drain waited for ever for a version in a damaged block. Without that, it left the intact bodies in rows that were set aside.
+    pytest.param("three-nodes 2138: rot-body a c; rot-record b; drain a c", marks=SOAK),
+    # The advice was to wait, and then to restore objects, although a salvage mends the damaged blocks of the registry.
+    pytest.param("three-nodes 2300: rot-record a b c; drain a b", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.
     "one-node 3: zero-journal a; interrupt 1 30",
 ]

@@ -31,6 +31,10 @@ use crate::wire::round_message::{AcceptorCursor, AcceptorPage, RoundReply, Round
 /// After this many requests without a useful answer, a new home tries to fill from the next old home.
 const ATTEMPTS_MAX: u32 = 10;
 
+/// The pause before the next source is tried, if a damaged block hides rows of this one, in milliseconds. Asking again
+/// cannot help soon, and makes the source scan each of its partitions.
+const HIDDEN_PAUSE_MS: u64 = 5_000;
+
 enum FillStage {
     /// After this node has lost its disk: asking the member that it copies from if a layout vote is running (rule S2).
     Vote,
@@ -49,6 +53,8 @@ pub(super) struct FillOp {
     id: OpId,
     source: NodeId,
     stage: FillStage,
+    /// How many pages of digests and of acceptor states are finished.
+    pages: u64,
     attempts: u32,
     begun_us: u64,
     wake_us: u64,
@@ -81,6 +87,7 @@ impl FillOp {
             id: step.new_op(),
             source,
             stage,
+            pages: 0,
             attempts: 0,
             begun_us: step.now().mono_us,
             wake_us: 0,
@@ -172,9 +179,19 @@ impl FillOp {
         Some(stage_for_commits(step, page, versions))
     }
 
+    /// Ends a copy whose request keeps failing. The next one starts over, so only a page beyond this one is progress.
+    fn stall(&self, step: &mut LayoutStep<'_>) -> Progress {
+        if !step.is_stalled() || step.work.stalled_pages < self.pages {
+            step.work.stalled_pages = self.pages;
+        }
+        step.set_stalled(true);
+        self.finish(step, false)
+    }
+
     fn finish(&self, step: &mut LayoutStep<'_>, is_copied: bool) -> Progress {
         (step.work.stats.filling_from, step.work.stats.waits_for) = (None, (!is_copied).then_some(self.source));
         if is_copied && step.disk().may_fill_at(self.begun_us) {
+            step.set_stalled(false);
             step.disk_mut().note_filled_from(self.source);
             Self::spawn_if_needed(step);
         }
@@ -286,7 +303,7 @@ impl Operation<LayoutLayer> for FillOp {
         self.attempts += 1;
         self.wake_us = step.now().after_ms(RESEND_MS);
         let ask = match &self.stage {
-            _ if self.attempts > ATTEMPTS_MAX => return self.finish(step, false),
+            _ if self.attempts > ATTEMPTS_MAX => return self.stall(step),
             FillStage::Done => return self.finish(step, true),
             FillStage::Vote => LayoutRequest::Report,
             FillStage::Digests(at, from) => LayoutRequest::Digests(
@@ -327,6 +344,13 @@ impl Operation<LayoutLayer> for FillOp {
                 result: Err(Refusal::Abstains),
                 ..
             } => return self.finish(step, false),
+            Message::LayoutReply {
+                result: Err(Refusal::Damaged),
+                ..
+            } if matches!(self.stage, FillStage::Digests(..)) => {
+                (self.attempts, self.wake_us) = (ATTEMPTS_MAX, step.now().after_ms(HIDDEN_PAUSE_MS));
+                None
+            }
             Message::RoundReply {
                 result: Ok(RoundReply::Page(page)),
                 ..
@@ -334,6 +358,10 @@ impl Operation<LayoutLayer> for FillOp {
             _ => None,
         };
         if let Some((stage, bytes)) = next {
+            self.pages += u64::from(matches!(stage, FillStage::Digests(..) | FillStage::AcceptorStates(_)));
+            if self.pages > step.work.stalled_pages {
+                step.set_stalled(false);
+            }
             (self.id, self.stage, self.attempts, self.wake_us) = (step.new_op(), stage, 0, step.throttle(bytes));
         }
         Progress::Until(self.wake_us)

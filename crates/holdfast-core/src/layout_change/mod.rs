@@ -2,7 +2,7 @@
 //!
 //! 1. `plan.rs` checks the change, and `choose.rs` has the members choose a joint layout.
 //! 2. `fill.rs` copies rows and acceptor states to the new homes. Requests need both sets of homes meanwhile.
-//!    A member that will be the only home of some keys then reads its copies (`own_copies.rs`).
+//!    Where one home or two members stay, the first home then reads its copies (`own_copies.rs`).
 //! 3. `survey.rs` finds the new homes filled, and proposes the settled layout.
 //! 4. `handover/` moves the chunks. Former homes drop what all present homes have confirmed.
 //! 5. `survey.rs` finds the chunks moved, and proposes a layout that says so, without drained members.
@@ -31,7 +31,7 @@ use alloc::vec::Vec;
 use crate::anti_entropy::AntiEntropyStep;
 use crate::coordinators::CoordinatorStep;
 use crate::layout::duty::DiskDuty;
-use crate::layout::{CodeFacts, Cover, Layout, LayoutChange, LayoutRefusal};
+use crate::layout::{CodeFacts, Cover, Layout, LayoutChange, LayoutRefusal, LayoutStamp};
 use crate::membership::code_facts::code_facts;
 use crate::replica::layouts::{HandoverStage, LayoutState};
 use crate::replica::parts::{Parts, ReplicaStep};
@@ -71,6 +71,8 @@ pub struct MoveStats {
     pub filling_from: Option<(NodeId, u16)>,
     /// A member that is down or refuses requests, and so holds up this node's part of the layout change.
     pub waits_for: Option<NodeId>,
+    /// The layout in which this node's part keeps failing at the same point, although it is retried (rule U2).
+    pub stalled_in: Option<LayoutStamp>,
     /// The first dead member that the autopilot on this node cannot replace, and the reason.
     pub autopilot_blocked: Option<(NodeId, AutopilotObstacle)>,
 }
@@ -80,6 +82,8 @@ pub struct MoveStats {
 pub(crate) struct LayoutWork {
     check_us: u64,
     last_source: Option<NodeId>,
+    /// While filling is stalled, the most pages that a failed attempt has copied.
+    stalled_pages: u64,
     is_handing_over: bool,
     /// The number of running `SurveyOp`s and `ChooseOp`s.
     steering: usize,
@@ -241,6 +245,14 @@ impl<'a> LayoutStep<'a> {
         };
         let can = |node: &NodeId| self.is_up(*node) && is_sound(*node);
         self.layout().voters().find(can) == Some(self.me())
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.work.stats.stalled_in == Some(self.layout().stamp())
+    }
+
+    fn set_stalled(&mut self, is_stalled: bool) {
+        self.work.stats.stalled_in = is_stalled.then(|| self.layout().stamp());
     }
 
     /// Counts moved bytes, and returns the time at which the throttle allows moving more.

@@ -1,5 +1,5 @@
-//! Has a member read the records, small bodies and acceptor states of which it will be the only home, before the layout
-//! settles (rule U2).
+//! Has a member read its records, small bodies and acceptor states before a layout settles that leaves too few homes to
+//! rely on unread copies: only this member, or this one as the first of two members (rule U2).
 //!
 //! In the joint layout the members that give up their copies are still homes, so the usual repairs mend what this scan
 //! finds (rules D2, C6). That is the only chance for acceptor states and the registry, which no handover offers.
@@ -37,7 +37,7 @@ const RETRY_MS: u64 = 50;
 
 /// Returns the filter of the scan, by partition and bucket. The keys of an unknown bucket cannot be repaired, and are
 /// left to the handover.
-fn stays_only_here(homes: BucketHomes, me: NodeId) -> impl Fn(Partition, BucketId) -> bool {
+fn must_be_read_here(homes: BucketHomes, me: NodeId) -> impl Fn(Partition, BucketId) -> bool {
     move |partition, id| (homes.known_n(id)).is_some_and(|n| homes.layout.leaves_last_copy_on(me, partition, n))
 }
 
@@ -70,7 +70,7 @@ impl ReadOwnCopiesOp {
     /// Reads the next page, and begins to repair its damage. Returns the first key of the page after it, or `None` if
     /// this page must be read again.
     fn read_page(&self, step: &mut LayoutStep<'_>, space: Space) -> Option<Vec<u8>> {
-        let is_wanted = stays_only_here(step.buckets().homes(), step.me());
+        let is_wanted = must_be_read_here(step.buckets().homes(), step.me());
         let (page, _) = step.rows().page_of_rows(space, &self.from, is_wanted).ok()?;
         let (mut is_finished, mut lost) = (true, Vec::new());
         for (place, _) in page.rows.iter().filter_map(|(key, _)| Place::parse(key)) {
@@ -94,9 +94,9 @@ impl ReadOwnCopiesOp {
     }
 
     /// Whether a repair is under way that needs the other homes. A damaged block is repaired by refilling all rows (rule
-    /// R3), which an only home can no longer do.
+    /// R3), which so few homes can no longer afford.
     fn awaits_repairs(step: &mut LayoutStep<'_>) -> bool {
-        let is_wanted = stays_only_here(step.buckets().homes(), step.me());
+        let is_wanted = must_be_read_here(step.buckets().homes(), step.me());
         step.anti_entropy_mut().prepares_to_put_rows_aside()
             || (step.acceptor().states_under_repair()).any(|place| is_wanted(place.partition, place.bucket))
     }
@@ -122,7 +122,7 @@ impl Operation<LayoutLayer> for ReadOwnCopiesOp {
         };
         let args = (step.buckets().homes(), step.me(), *scanned, self.from.clone());
         Load::scan(args, |&(ref homes, me, (space, rows), ref from), loader| {
-            let keys = load_page(loader, space, from, stays_only_here(homes.clone(), me));
+            let keys = load_page(loader, space, from, must_be_read_here(homes.clone(), me));
             for (place, _) in keys.iter().filter_map(|key| Place::parse(key)) {
                 Load::key(&place, rows).run(loader);
             }
@@ -135,14 +135,18 @@ impl Operation<LayoutLayer> for ReadOwnCopiesOp {
 
     fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
         let Some((space, _)) = SCANNED.get(self.at) else {
-            if Self::awaits_repairs(step) {
+            let is_waiting = Self::awaits_repairs(step);
+            step.set_stalled(is_waiting);
+            if is_waiting {
                 return self.pause(step, CHECK_MS);
             }
             step.layouts_mut().note_own_copies_read();
             step.work.stats.filling_from = None;
             return Progress::Done;
         };
-        let Some(next) = self.read_page(step, *space) else {
+        let next = self.read_page(step, *space);
+        step.set_stalled(next.is_none());
+        let Some(next) = next else {
             self.retries += 1;
             return self.pause(step, RETRY_MS << (self.retries - 1).min(6));
         };

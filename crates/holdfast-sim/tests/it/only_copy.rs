@@ -49,6 +49,18 @@ fn conditional(name: &str) -> Put {
     }
 }
 
+fn if_match(name: &str) -> Put {
+    Put {
+        condition: Some(Box::new(WriteCondition::matching(name.into()))),
+        ..object(name)
+    }
+}
+
+fn is_stalled(cluster: &SmallCluster, at: usize) -> bool {
+    let node = &cluster.nodes[at].0;
+    node.move_progress().1.stalled_in == Some(node.layout().stamp())
+}
+
 /// The keys of a node's rows in a keyspace that belong to the chosen places.
 fn rows(cluster: &SmallCluster, at: usize, space: Space, is_chosen: impl Fn(&Place) -> bool) -> Vec<Vec<u8>> {
     let keys = cluster.nodes[at].1.rows(space).map(|(key, _)| key.to_vec());
@@ -253,6 +265,92 @@ fn a_body_that_is_rotten_everywhere_holds_up_no_drain() {
     }
 }
 
+/// No version could be written over its damaged record, because the block hid the other versions of its key. So the
+/// drain waited for ever, and the only intact body counted as lost.
+#[test]
+fn a_version_in_a_damaged_block_holds_up_no_drain() {
+    let mut cluster = filled(3, 0, None);
+    write(
+        &mut cluster,
+        0,
+        Put {
+            settings: VERSIONED,
+            ..object("versioned")
+        },
+    );
+    cluster.pass_ms(5_000);
+    (1..3).for_each(|at| rot(&mut cluster, at, Space::Bodies, is_version));
+    let record = rows(&cluster, 0, Space::Rows, is_version).remove(0);
+    let end = [&record[..], &[0]].concat();
+    cluster.nodes[0].1.corrupt_block(Space::Rows, record.clone()..end);
+    drain_to_one(&mut cluster);
+    let body = rows(&cluster, 0, Space::Bodies, is_version).remove(0);
+    for (space, key) in [(Space::Rows, record), (Space::Bodies, body)] {
+        assert!(matches!(cluster.nodes[0].1.get(space, &key), Ok(Some(_))));
+    }
+}
+
+/// Each attempt started over and looked like progress, so the status only ever advised waiting.
+#[test]
+fn a_drain_behind_damaged_blocks_reports_its_stall_and_can_be_cancelled() {
+    let mut cluster = filled(3, 0, None);
+    let record = rows(&cluster, 0, Space::Rows, is_k0).remove(0);
+    for (_, store) in &mut cluster.nodes {
+        store.corrupt_block(Space::Rows, record.clone()..[&record[..], &[0]].concat());
+    }
+    let wanted = drains(&cluster);
+    change(&mut cluster, &wanted);
+    assert!(!happens(&mut cluster, MINUTE_MS, |cluster| !is_stalled(cluster, 0)));
+    change(&mut cluster, &[LayoutEdit::Cancel]);
+    assert!(members(&cluster, 0) == [0, 1, 2] && !is_stalled(&cluster, 0));
+}
+
+/// No home could promise without the body, so a strict bucket could neither overwrite nor delete the object.
+#[test]
+fn a_round_replaces_an_object_whose_body_is_rotten_everywhere() {
+    for (founders, versioning) in [
+        (1, Versioning::default()),
+        (3, Versioning::default()),
+        (3, Versioning::Enabled),
+    ] {
+        let mut cluster = cluster(founders, 0, None);
+        let with = |put: Put| Put {
+            settings: BucketSettings { versioning, ..BUCKET },
+            ..put
+        };
+        write(&mut cluster, 0, with(conditional("k0")));
+        cluster.pass_ms(5_000);
+        (0..cluster.nodes.len()).for_each(|at| rot(&mut cluster, at, Space::Bodies, is_k0));
+
+        // The object still exists for conditions.
+        let refused = cluster.ask_as(1, 0, Request::Put(with(conditional("k0"))));
+        assert!(format!("{refused:?}").contains("Unmet"), "{refused:?}");
+        write(&mut cluster, 0, with(if_match("k0")));
+        cluster.pass_ms(5_000);
+        if versioning.has_versions() {
+            assert_eq!(rows(&cluster, 0, Space::Rows, is_version).len(), 2);
+        } else {
+            assert!(are_readable(&mut cluster, 0, &["k0"]));
+        }
+    }
+}
+
+/// A write that only one home has was never acknowledged. A round that spread it without its body would hide the object.
+#[test]
+fn a_round_spreads_no_lost_body_to_an_intact_majority() {
+    let mut cluster = filled(3, 0, None);
+    cluster.loses = |_, _, message| matches!(message, Message::Write(_));
+    cluster.ask_as(1, 0, Request::Put(object("k0")));
+    rot(&mut cluster, 0, Space::Bodies, is_k0);
+    cluster.loses = |_, _, _| false;
+    for request in 2..5 {
+        cluster.ask_as(request, 0, Request::Put(conditional("k0")));
+        cluster.pass_ms(5_000);
+    }
+    cluster.isolate(0);
+    assert!(are_readable(&mut cluster, 1, &["k0"]));
+}
+
 /// The new homes asked for the rotten object again and again, and the change stood at 99 %.
 #[test]
 fn a_single_node_grows_with_a_rotten_body() {
@@ -407,6 +505,7 @@ fn the_last_remains_of_a_chunk_keep_their_holder_until_the_object_is_deleted() {
     change(&mut cluster, &[replace(0, 1)]);
     assert_eq!(cluster.nodes[0].0.move_progress().0, HandoverStage::Chunks);
     assert!(cluster.events.contains(&ClusterEvent::ChunkShort { of: key("large") }));
+    assert!(is_stalled(&cluster, 0) && !is_stalled(&cluster, 1));
 
     let value = PutValue::Deletion;
     write(
@@ -504,7 +603,7 @@ fn the_last_trace_of_a_record_keeps_its_holder_until_the_key_is_written() {
         change(&mut cluster, &[replace(0, 1)]);
         assert_eq!(cluster.nodes[0].0.move_progress().0, HandoverStage::Rows);
         assert_eq!(rows(&cluster, 0, Space::Rows, is_object).len(), 1);
-        assert!(is_reported(&cluster, "k0") && are_readable(&mut cluster, 1, &NAMES[1..]));
+        assert!(is_stalled(&cluster, 0) && is_reported(&cluster, "k0") && are_readable(&mut cluster, 1, &NAMES[1..]));
 
         write(&mut cluster, 1, Put { value, ..object("k0") });
         cluster.pass_ms(MINUTE_MS);

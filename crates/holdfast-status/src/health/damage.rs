@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
+use holdfast_client::types::advice::{Advice, AdviceStep, AdviceWay, StepKind};
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
@@ -73,16 +73,34 @@ impl ClusterHealth<'_> {
         }
     }
 
+    /// Spares and joining members hold nothing that could refill the only old home, whose damage may hold up their join.
+    fn mend_without_peers(&self, member: &MemberStatus) -> Option<Vec<Step>> {
+        let path = self.path(member.id).unwrap_or("DIR").to_owned();
+        (self.view.members.len() == 1 || self.layout.old_members().eq([member.id]))
+            .then(|| vec![Step::StopServer, Step::Mend(path), Step::StartServer])
+    }
+
+    pub(super) fn with_damaged_blocks(&self) -> Vec<&MemberStatus> {
+        let is_blocked = |report: &MemberReport| report.damage.is_some_and(|damage| damage.is_lasting);
+        let blocked = self.reporting().filter(|(_, report)| is_blocked(report));
+        blocked.map(|(member, _)| member).collect()
+    }
+
+    /// The steps that read what is intact in and behind damaged blocks, if no refill can mend those (rule R4).
+    fn salvage_of_damaged_blocks(&self) -> Option<Vec<Step>> {
+        let blocked = self.with_damaged_blocks();
+        (self.mend_without_peers(blocked.first()?))
+            .or_else(|| self.damage_beyond_budget().map(|_| self.as_last_copies(&blocked)))
+    }
+
     fn lasting_damage(&self, member: &MemberStatus) -> HealthFinding {
         let (name, noun) = (&member.name, self.members_noun());
         let text = format!("A table of {name} has a damaged block, so some of its records cannot be read.");
-        // Spares and joining members hold nothing that could refill the only old home, whose damage may hold up their join.
-        if self.view.members.len() == 1 || self.layout.old_members().eq([member.id]) {
-            let path = self.path(member.id).unwrap_or("DIR").to_owned();
+        if let Some(mend) = self.mend_without_peers(member) {
             return HealthFinding {
                 kind: FindingKind::DataLoss,
                 text,
-                advice: Advice::first([Step::StopServer, Step::Mend(path), Step::StartServer]),
+                advice: Advice::first(mend),
             };
         }
         HealthFinding {
@@ -123,15 +141,23 @@ impl ClusterHealth<'_> {
         has_lost_objects.then(|| "Lost objects are unreadable: `holdfast repair --lost` lists them.".to_owned())
     }
 
-    /// Replaces the advice on lost data where there is no other disk to bring back or to salvage.
+    /// Adapts the advice on lost data. A single node has no other disk to bring back, and what seems lost behind a damaged
+    /// block may still be intact, so its salvage comes before a restore.
     pub(super) fn adapt_advice_on_losses(&self, findings: &mut [HealthFinding]) {
         let is_general = |finding: &&mut HealthFinding| finding.advice == FindingKind::DataLoss.advice();
-        for finding in findings
-            .iter_mut()
-            .filter(is_general)
-            .filter(|_| self.was_always_alone())
-        {
-            finding.advice = restore_or_delete();
+        for HealthFinding { advice, .. } in findings.iter_mut().filter(is_general) {
+            if self.was_always_alone() {
+                *advice = restore_or_delete();
+            }
+            let is_restore = |way: &AdviceWay| way.steps.iter().any(|step| step.kind == StepKind::RestoreObjects);
+            if let Some((at, steps)) = advice
+                .ways
+                .iter()
+                .position(is_restore)
+                .zip(self.salvage_of_damaged_blocks())
+            {
+                advice.ways.splice(at..at, Advice::first(steps).ways);
+            }
         }
     }
 }

@@ -86,8 +86,8 @@ impl ClusterHealth<'_> {
                 (Some(stuck), _) => (FindingKind::Refilling, self.stuck_refill_text(&stuck)),
                 _ if plan.as_ref().is_some_and(|plan| plan.step == RecoveryStep::GiveUp) => (
                     FindingKind::ChangeStuck,
-                    "The rebuild is stuck: votes on conditional writes are damaged, and too few copies are left."
-                        .to_owned(),
+                    self.stalled_change().map_or_else(|| "The rebuild is stuck: votes on conditional writes are damaged, and too few copies are left."
+                        .to_owned(), |stalled| stalled.text),
                 ),
                 (None, Some(full)) => (full.kind, full.text.clone()),
                 (None, None) => (

@@ -439,10 +439,10 @@ impl FindingKind {
                 "a disk has [hung for 5 s](speed.md#slow-disks), or cannot read data that another may lack"
             }
             Self::DiskFull => "a disk refuses new data",
-            Self::ChangeStuck => "a change waits for a member, or has stood still for 30 minutes",
+            Self::ChangeStuck => "a change waits for a member, is held up by damage, or has stood still for 30 minutes",
             Self::Refilling => "a wiped or outdated disk copies its data back, which takes at least three minutes",
             Self::Unsalvaged => {
-                "after giving up, [old records](snapshots.md#too-many-members-went-back) may hold the last copies of writes"
+                "after an incomplete refill, [old records](snapshots.md#too-many-members-went-back) may hold the last copies of writes"
             }
             Self::EmptySlots => "a code has more fragments than there are disks",
             Self::ClockOff => "a clock is 10 s from the others",

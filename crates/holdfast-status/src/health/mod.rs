@@ -46,6 +46,7 @@ mod runbook_table;
 mod single_copies;
 mod sources;
 mod spares;
+mod stalled_change;
 mod stalled_disk;
 mod standard_advice;
 mod steps;

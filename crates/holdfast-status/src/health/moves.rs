@@ -104,10 +104,9 @@ impl ClusterHealth<'_> {
         } else {
             (ChangePhase::Idle, "No change is under way.".to_owned())
         };
-        let advice = FindingKind::ChangeStuck.advice().text();
-        let mut findings = Vec::from_iter(stuck.clone().map(|text| FindingKind::ChangeStuck.says(text)));
+        let mut findings = Vec::from_iter(stuck.clone());
         findings.extend((phase != ChangePhase::Idle).then(|| FindingKind::Changing.says(sentence.clone())));
-        let stuck = stuck.map(|why| format!("{why} What to do: {advice}."));
+        let stuck = stuck.map(|why| format!("{} What to do: {}.", why.text, why.advice.text()));
         (
             ChangeProgress {
                 phase,
@@ -137,7 +136,7 @@ impl ClusterHealth<'_> {
         }
     }
 
-    fn why_stuck(&self, busy: &[MoveReport]) -> Option<String> {
+    fn why_stuck(&self, busy: &[MoveReport]) -> Option<HealthFinding> {
         let (layout, n) = (self.layout, self.most_copies());
         let mut needed: BTreeSet<NodeId> = busy.iter().filter_map(|report| report.waits_for.map(NodeId)).collect();
         for partition in layout.partitions().take_while(|_| layout.is_joint()) {
@@ -172,16 +171,19 @@ impl ClusterHealth<'_> {
             } else {
                 ""
             };
-            return Some(format!(
+            return Some(FindingKind::ChangeStuck.says(format!(
                 "The change of the layout waits for {names}: down, or out of disk space.{remedy}"
-            ));
+            )));
+        }
+        if let Some(stalled) = self.stalled_change() {
+            return Some(stalled);
         }
         let idle_s = busy.iter().map(|report| report.idle_s).min()?;
         (idle_s >= STUCK_AFTER_S).then(|| {
-            format!(
+            FindingKind::ChangeStuck.says(format!(
                 "The change of the layout has made no progress for {}.",
                 duration_text(idle_s * 1_000)
-            )
+            ))
         })
     }
 

@@ -80,6 +80,7 @@ pub(super) enum Effect<'a> {
     RebuildCopies,
     RelieveFullDisks,
     GiveUpVotes,
+    GiveUpRecords,
     /// Ends the refills of these members. The other involved members are absent.
     EndRefills(&'a [&'a MemberStatus]),
     Admit,
@@ -148,6 +149,9 @@ impl ClusterHealth<'_> {
             Effect::RebuildCopies => format!("Rebuild the missing copies on {names}."),
             Effect::RelieveFullDisks => format!("Move data from the full disks to {names}."),
             Effect::GiveUpVotes => format!("Finish the rebuild without the votes of {names}."),
+            Effect::GiveUpRecords => {
+                format!("Finish the rebuild without {names}, and skip the records that cannot be read.")
+            }
             Effect::EndRefills(stuck) => format!("Let {} serve with the data that are left.", self.names_of(stuck)),
             Effect::Admit => {
                 let addresses = Vec::from_iter(involved.iter().map(|dead| dead.address.as_str())).join(", ");

@@ -15,7 +15,6 @@ use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::state::MemberState;
-use holdfast_core::types::quorum::majority;
 use holdfast_objects::server::MemberStatus;
 
 use super::outage::Outage;
@@ -412,8 +411,9 @@ impl ClusterHealth<'_> {
             return Some(NextStep::proposed(advice, plan));
         }
         if let Some(plan) = self.end_of_stalled_removal() {
-            let advice = Advice::first([Step::BackUp, Step::GiveUp]).caution(ERASE_NOTHING);
-            return Some(NextStep::proposed(advice, plan));
+            let salvage = self.is_filling_held_up_by_damage().then_some(Step::SalvageOldDisk);
+            let advice = Advice::first(salvage).otherwise([Step::BackUp, Step::GiveUp]);
+            return Some(NextStep::proposed(advice.caution(ERASE_NOTHING), plan));
         }
         let is_too_wide = |code: Code| self.layout.full_members().count() < code.width().into();
         let is_short = self.too_few_nodes().is_some() || self.layout.needed_codes().into_iter().any(is_too_wide);
@@ -437,13 +437,14 @@ impl ClusterHealth<'_> {
         })
     }
 
-    /// Proposes to give up removed members if the rebuild is stuck on damaged Paxos state that only they could repair
-    /// (rule L5).
+    /// Proposes to give up removed members if the rebuild is stuck on damaged records or Paxos state that only they could
+    /// repair (rules L5, U2).
     fn end_of_stalled_removal(&self) -> Option<RecoveryPlan> {
-        let is_stalled =
+        let needs_votes =
             (self.reporting()).any(|(_, report)| report.registers == Some(RegisterReport::NeedsRemovedHomes));
         let is_gone = |member: &&MemberStatus| self.layout.role(member.id) == Some(MemberRole::Gone);
         let gone = Vec::from_iter(self.view.members.iter().filter(is_gone));
+        let is_stalled = needs_votes || self.is_filling_held_up_by_damage();
         (is_stalled && !gone.is_empty() && !self.layout.gives_up()).then(|| {
             let change = ChangeRequest {
                 remove: ids(&gone),
@@ -451,7 +452,12 @@ impl ClusterHealth<'_> {
                 ignore_space: true,
                 ..ChangeRequest::default()
             };
-            self.plan(RecoveryStep::GiveUp, Effect::GiveUpVotes, &gone, Some(change))
+            let effect = if needs_votes {
+                Effect::GiveUpVotes
+            } else {
+                Effect::GiveUpRecords
+            };
+            self.plan(RecoveryStep::GiveUp, effect, &gone, Some(change))
         })
     }
 
@@ -482,7 +488,7 @@ impl ClusterHealth<'_> {
     }
 
     fn is_majority(&self, members: &BTreeSet<NodeId>) -> bool {
-        self.layout.voters().filter(|voter| members.contains(voter)).count() >= majority(self.layout.voters().count())
+        self.layout.has_voter_majority(|voter| members.contains(voter))
     }
 
     pub(super) fn names_of(&self, members: &[&MemberStatus]) -> String {

@@ -55,7 +55,7 @@ impl ClusterHealth<'_> {
         (!members.is_empty()).then(|| HealthFinding {
             kind: FindingKind::Unsalvaged,
             text: format!(
-                "A refill was given up, and the old records of {} are not salvaged yet.",
+                "A refill has missed data, and the old records of {} are not salvaged yet.",
                 self.places(members.iter().copied())
             ),
             advice: Advice::first(steps.chain(self.old_copy_salvages(&members))).caution(KEEP_OLD_COPIES),
@@ -102,10 +102,7 @@ impl ClusterHealth<'_> {
     /// Adds the way out for refills that wait for a damaged block, while its member waits for them (rule R3). A salvage
     /// reads what is intact around and in the block, which may be all that is left of the registry.
     pub(super) fn past_damaged_blocks(&self, earlier: Advice) -> Advice {
-        let blocked = self
-            .reporting()
-            .filter(|(_, report)| report.damage.is_some_and(|damage| damage.is_lasting));
-        let blocked = Vec::from_iter(blocked.map(|(member, _)| member));
+        let blocked = self.with_damaged_blocks();
         if blocked.is_empty() || !self.protection().is_exceeded {
             return earlier;
         }
@@ -121,7 +118,7 @@ impl ClusterHealth<'_> {
         }
     }
 
-    fn as_last_copies(&self, members: &[&MemberStatus]) -> Vec<Step> {
+    pub(super) fn as_last_copies(&self, members: &[&MemberStatus]) -> Vec<Step> {
         let machines = self.by_machine(members, |member| self.path(member.id).unwrap_or("DIR"));
         let steps = [Step::StopAll].into_iter().chain(machines.map(Step::SalvageAsLastCopy));
         steps.chain([Step::StartAll]).collect()

@@ -51,7 +51,7 @@ impl FindingKind {
                     StepKind::MakeRoom,
                     "free space on full disks (`holdfast cluster free-space`)",
                 );
-                let cancel = AdviceStep::run(StepKind::Cancel, ["cluster", "cancel"]).followed_by(" in step 1");
+                let cancel = AdviceStep::from(Step::Cancel).followed_by(" in step 1");
                 return by_hand(StepKind::BringBack, "start what is down")
                     .otherwise([room])
                     .otherwise([AdviceStep::from(Step::Recover(Purpose::Unsaid)).followed_by(" for what is lost")])

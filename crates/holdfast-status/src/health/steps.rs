@@ -65,6 +65,8 @@ pub(super) enum Step {
     GiveUpRegistry,
     /// Add spares, given as the arguments that name them.
     AddSpares(Vec<String>),
+    /// Return a joint layout to its old homes.
+    Cancel,
     BackUp,
     Repair,
     ResumeExpiry,
@@ -123,6 +125,7 @@ pub(super) enum Awaited {
     AdmittedNodes,
     AutomaticRebuild,
     TakeOver,
+    Retry,
 }
 
 /// What `holdfast recover` will do, if the advice must say that.
@@ -191,6 +194,7 @@ impl From<Step> for AdviceStep {
             }
             Step::ResumeExpiry => Self::run(StepKind::ResumeExpiry, ["cluster", "resume-expiry"])
                 .followed_by(" once you have checked the lifecycle rules and locks"),
+            Step::Cancel => Self::run(StepKind::Cancel, ["cluster", "cancel"]),
             Step::Repair => Self::run(StepKind::Repair, ["repair"]),
             Step::SalvageOldDisk => Self::salvage_of("OLD_DISK", &[]),
             Step::Mend(path) => Self::salvage(&[path], &[]),
@@ -260,6 +264,7 @@ impl Awaited {
     const fn text(self) -> &'static str {
         match self {
             Self::ConfirmedFailure => "wait a few seconds until the failure is confirmed",
+            Self::Retry => "wait a minute",
             Self::Refill => "wait until the refill has ended",
             Self::Removal => "do what `holdfast cluster status` says until no member is down",
             Self::NewDisks => "wait until each new disk has joined",

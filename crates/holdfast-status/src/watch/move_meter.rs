@@ -17,6 +17,7 @@ pub(super) struct MoveMeter {
     most_left: Option<(u64, Instant)>,
     /// The latest counts of the move's progress, and since when they have been the same.
     unchanged: Option<([u64; 3], Instant)>,
+    stalled_since: Option<Instant>,
 }
 
 impl MoveMeter {
@@ -49,6 +50,8 @@ impl MoveMeter {
         } else {
             (now - self.unchanged.get_or_insert((counts, now)).1).as_secs()
         };
+        let is_stalled = !is_done && stats.stalled_in == Some(layout.stamp());
+        self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or(now));
         let left_ms = ((now - began).as_millis() * u128::from(left)).checked_div(u128::from(total - left));
         MoveReport {
             stamp,
@@ -58,6 +61,7 @@ impl MoveMeter {
             total,
             left_s: left_ms.filter(|_| left > 0).map(|ms| ms.div_ceil(1_000) as u64),
             idle_s,
+            stalled_s: self.stalled_since.map(|since| (now - since).as_secs()),
             waits_for: stats.waits_for.map(|node| node.0),
         }
     }

@@ -8,8 +8,8 @@
 //! `page.rs` reads the pages. Their coded chunks go to `bodies/piece_handover` first (rule E8). `remains.rs`
 //! hands over what is left of damaged records.
 //!
-//! **Invariant**: a former home drops a row or chunk only when every present home has synced it. An only home has also
-//! read it (rule U2).
+//! **Invariant**: a former home drops a row or chunk only when every present home has synced it. Where one home or two
+//! members stay, the homes have also read it (rule U2).
 
 mod page;
 mod remains;
@@ -233,6 +233,7 @@ impl HandoverOp {
         } else {
             0
         };
+        step.set_stalled(self.stalled_walks >= STALLED_WALKS_MAX && walk.left > 0 && !walk.has_sent);
         // If a scan sent nothing, sleep for as long as a scan takes, or a multiple of that when stalled. The shorter of two
         // scans counts, or a disk that hung for an hour would stop the handover for four more.
         let took_us = now_us - walk.begun_us;
@@ -354,6 +355,7 @@ impl HandoverOp {
 
     fn sent(&mut self, step: &mut LayoutStep<'_>, home: NodeId, at: usize) -> Progress {
         self.offers[at].note(home, true);
+        step.set_stalled(false);
         let (bytes, stats) = (self.offers[at].bytes, &mut step.work.stats);
         (self.walk.unsent_bytes, self.walk.has_sent) = (self.walk.unsent_bytes - bytes, true);
         stats.bytes_left = stats.bytes_left.saturating_sub(bytes);

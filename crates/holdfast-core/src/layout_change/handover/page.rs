@@ -152,6 +152,9 @@ impl HandoverOp {
             let Some(outcome) = coded.handle(step.replica_mut(), event) else {
                 return Progress::Until(coded.wake_us);
             };
+            if outcome.made > 0 {
+                step.set_stalled(false);
+            }
             let (walk, stats) = (&mut self.walk, &mut step.work.stats);
             (walk.left, walk.unsent_bytes) = (walk.left + outcome.left, walk.unsent_bytes + outcome.lacking_bytes);
             (walk.has_sent, walk.waits_for) = (walk.has_sent || outcome.made > 0, outcome.waits_for.or(walk.waits_for));

@@ -186,7 +186,13 @@ impl Disk<'_> {
                 .is_ok_and(|at_ms: u64| at_ms >= born_ms)
         };
         if (self.buckets().registry().settings(GIVEN_UP_PREFIX)).any(|(name, _)| is_later(name)) {
-            self.state.refill.old_rows_born_ms = None;
+            self.require_salvage_of_old_rows();
+        }
+    }
+
+    /// Notes that the refill does not replace the rows that this disk has set aside, if there are any (rule U3).
+    pub(in crate::replica) fn require_salvage_of_old_rows(&mut self) {
+        if self.state.refill.old_rows_born_ms.take().is_some() {
             self.emit(Effect::Notice(Notice::OldRowsNeedSalvage));
         }
     }

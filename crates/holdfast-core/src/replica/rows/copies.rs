@@ -140,6 +140,10 @@ impl Rows<'_> {
         if theirs.record.version() != place.version {
             return Err(Refusal::Malformed);
         }
+        // With the record, a refill no longer misses the key. But the old rows may have the last intact body.
+        if missing == MissingBody::Accepted && !theirs.has_all_bodies() {
+            self.disk_mut().require_salvage_of_old_rows();
+        }
         let before = self.read_copy(place)?;
         let mut after = before.clone().unwrap_or_default();
         let changed = !self.is_merge_left_out(&after.record, &theirs.record) && after.record.merge(&theirs.record)

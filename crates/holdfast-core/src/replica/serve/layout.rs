@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::layout::Layout;
+use crate::layout::{Layout, MemberRole};
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
@@ -108,11 +108,15 @@ pub(super) fn load_for_layout_request(step: &ReplicaStep<'_>, from: NodeId, ask:
 }
 
 fn layout_report(step: &ReplicaStep<'_>) -> LayoutReport {
+    // Copies are dropped only after the salvage that completes this member's rows. A removal must not wait (rule U2).
+    let awaits_salvage = step.disk().has_unsalvaged_rows() && step.layout().with_role(MemberRole::Gone).is_empty();
     LayoutReport {
         promised: step.layouts().vote().promised,
         is_choosing: step.layouts().is_choosing(),
         copies: step.buckets().copies_in_use().into_iter().collect(),
-        is_filled: step.disk().sources_to_fill_from().is_empty() && !step.layouts().must_read_own_copies(),
+        is_filled: step.disk().sources_to_fill_from().is_empty()
+            && !step.layouts().must_read_own_copies()
+            && !awaits_salvage,
         has_handed_over: step.layouts().handover() == HandoverStage::Done
             && step.hints().index().partitions().is_empty(),
     }

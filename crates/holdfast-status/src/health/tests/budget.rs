@@ -6,9 +6,9 @@ use holdfast_core::types::member::facts::{Hinted, Trust};
 
 use super::disks::swapped;
 use super::{Story, facts};
-use crate::health::PieceReport;
 use crate::health::proposal::RecoveryStep;
 use crate::health::report::{DamageReport, RegisterReport};
+use crate::health::{FindingKind, MoveReport, PieceReport};
 
 fn promised_disks(story: &Story) -> u64 {
     story.judge().protection.unwrap().disks
@@ -58,6 +58,47 @@ fn a_damaged_register_counts_as_lost_and_each_stall_has_a_remedy() {
     story.report(1).registers = Some(RegisterReport::NeedsRemovedHomes);
     let proposed = plan(&story).unwrap();
     assert!(proposed.step == RecoveryStep::GiveUp && proposed.change.unwrap().give_up);
+}
+
+/// A drain waited for ever behind damaged blocks, and the status said only to keep everything running.
+#[test]
+fn a_change_that_damage_holds_up_has_a_way_out() {
+    let stalled = |edit, is_settled, stalled_s| {
+        let mut story = Story::of(4).with_photos();
+        (story.edit, story.is_settled) = (Some(edit), is_settled);
+        for member in [1, 2] {
+            story.report(member).damage = Some(DamageReport {
+                is_lasting: member == 1,
+                rows: 1,
+                is_unverified: false,
+            });
+        }
+        let stamp = (1, 2 + u64::from(is_settled));
+        story.report(3).moves = Some(MoveReport {
+            stamp,
+            stalled_s: Some(stalled_s),
+            ..MoveReport::default()
+        });
+        story
+    };
+    let drain = || LayoutEdit::Drain(NodeId(4));
+    assert_eq!(stalled(drain(), false, 5).diagnosis().kind, FindingKind::Changing);
+    let problem = stalled(drain(), false, 60).diagnosis().problem;
+    assert!(
+        problem.contains("block of records on node-1, and damaged copies on node-2"),
+        "{problem}"
+    );
+    stalled(drain(), false, 60).proposes(None, "`holdfast cluster cancel`");
+    stalled(drain(), true, 60).proposes(None, "delete them");
+    // After a repair the lost objects come first. Their records may be intact in the block.
+    let mut repaired = stalled(drain(), false, 60);
+    repaired.report(1).unhealed = 1;
+    repaired.proposes(
+        None,
+        "--as-last-copy` on node-1, and start them again. Otherwise restore",
+    );
+    let removal = stalled(LayoutEdit::Remove(NodeId(4)), false, 60).down(4, 60);
+    removal.proposes(Some(RecoveryStep::GiveUp), "`holdfast salvage OLD_DISK`");
 }
 
 #[test]

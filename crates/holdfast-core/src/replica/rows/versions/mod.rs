@@ -184,7 +184,16 @@ impl Rows<'_> {
         }
         let storage = self.io().storage();
         let rows = match before.and_then(|before| change.rows(&mut { storage }, before)) {
-            Err(ReadError::Corrupt) => rebuild::corrections(storage, change.held, change.place, Some(change))?,
+            Err(ReadError::Corrupt) => rebuild::corrections(storage, change.held, change.place, Some(change)),
+            rows => rows,
+        };
+        let rows = match rows {
+            // A damaged block hides the key's other records, so the index is updated from its own copy of this one.
+            // Otherwise no repair could replace a version in that block. A removed version has no such copy, and is
+            // counted twice, which only keeps the key's row in the index.
+            Err(ReadError::Corrupt) if before.is_err() && change.held == Held::AsHome && change.after.is_some() => {
+                change.rows(&mut { storage }, self.indexed_record(change.place)?.as_ref())?
+            }
             rows => rows?,
         };
         batch.changes.extend(rows.changes);
