@@ -32,7 +32,7 @@ use crate::wire::round_message::{AcceptorCursor, AcceptorPage, RoundReply, Round
 const ATTEMPTS_MAX: u32 = 10;
 
 /// The pause before the next source is tried, if a damaged block hides rows of this one, in milliseconds. Asking again
-/// cannot help soon, and makes the source scan each of its partitions.
+/// cannot help soon, and makes the source scan each partition before the block.
 const HIDDEN_PAUSE_MS: u64 = 5_000;
 
 enum FillStage {

@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use crate::layout_change::{CHECK_MS, LayoutLayer, LayoutStep};
 use crate::replica::buckets::BucketHomes;
 use crate::replica::parts::Parts;
-use crate::replica::rows::moved::load_page;
+use crate::replica::rows::moved::{HiddenRows, load_page};
 use crate::replica::step::Step;
 use crate::types::ids::{BucketId, NodeId, Partition};
 use crate::types::place::{Place, bucket_of_row};
@@ -71,7 +71,10 @@ impl ReadOwnCopiesOp {
     /// this page must be read again.
     fn read_page(&self, step: &mut LayoutStep<'_>, space: Space) -> Option<Vec<u8>> {
         let is_wanted = must_be_read_here(step.buckets().homes(), step.me());
-        let (page, _) = step.rows().page_of_rows(space, &self.from, is_wanted).ok()?;
+        let page = step
+            .rows()
+            .page_of_rows(space, &self.from, HiddenRows::Skip, is_wanted)
+            .ok()?;
         let (mut is_finished, mut lost) = (true, Vec::new());
         for (place, _) in page.rows.iter().filter_map(|(key, _)| Place::parse(key)) {
             if space == Space::Registers {

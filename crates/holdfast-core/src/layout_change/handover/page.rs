@@ -14,7 +14,7 @@ use crate::replica::fingerprints::COMPARED_SPACES;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
 use crate::replica::rows::held::Held;
-use crate::replica::rows::moved::{UNREADABLE, load_for_moved_row, load_page};
+use crate::replica::rows::moved::{HiddenRows, UNREADABLE, load_for_moved_row, load_page};
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{BucketId, NodeId, Partition};
@@ -84,7 +84,7 @@ impl HandoverOp {
         let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
         let is_wanted = wanted_rows(step.buckets().homes(), step.me(), is_hint);
         // Ignores rows that damage hides from the scan: they can neither be handed over nor resurrect deleted data.
-        let Ok((page, _)) = step.rows().page_of_rows(space, from, is_wanted) else {
+        let Ok(page) = step.rows().page_of_rows(space, from, HiddenRows::Skip, is_wanted) else {
             self.walk.left += 1;
             return;
         };

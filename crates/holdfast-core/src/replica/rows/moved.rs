@@ -33,6 +33,14 @@ const BEYOND_REPAIR_MAX: usize = 8_192;
 /// The placeholder digest that a page of moved rows lists for a damaged row.
 pub(crate) const UNREADABLE: Digest = Digest([0; 16]);
 
+/// What a page does about the rows that a damaged block hides.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HiddenRows {
+    /// Skipping costs a failing read for each partition that the block spans, during which the node answers nothing.
+    Skip,
+    Fail,
+}
+
 /// What the failed repair of a damaged copy has learned from the other homes.
 pub(super) struct BeyondRepair {
     stamp: LayoutStamp,
@@ -84,14 +92,15 @@ impl MovedRows {
 }
 
 impl Rows<'_> {
-    /// The next page of keys and digests in the wanted buckets and partitions, and whether damage hides some rows.
+    /// The next page of keys and digests in the wanted buckets and partitions.
     pub(crate) fn page_of_rows(
         &self,
         space: Space,
         from: &[u8],
+        hidden: HiddenRows,
         is_wanted: impl Fn(Partition, BucketId) -> bool,
-    ) -> Result<(RangeRows, bool), ReadError> {
-        let (mut rows, mut to, mut is_hidden) = (Vec::new(), from.to_vec(), false);
+    ) -> Result<RangeRows, ReadError> {
+        let (mut rows, mut to, mut has_failed) = (Vec::new(), from.to_vec(), false);
         for _ in 0..PAGE_ROWS_MAX {
             scan_skipping_corruption(
                 self.io().storage,
@@ -100,7 +109,7 @@ impl Rows<'_> {
                 &END,
                 &mut |key, row| {
                     match (row, bucket_of_row(key)) {
-                        (ScannedRow::Hidden, _) => is_hidden = true,
+                        (ScannedRow::Hidden, _) => has_failed = hidden == HiddenRows::Fail,
                         _ if rows.len() == PAGE_ROWS_MAX => to = key.to_vec(),
                         (_, Some((partition, id))) if !is_wanted(partition, id) => {
                             to = after_prefix(count_key(partition, id))
@@ -108,14 +117,17 @@ impl Rows<'_> {
                         (ScannedRow::Sound(row), _) => rows.push((key.to_vec(), compared_digest(space, row))),
                         (ScannedRow::Damaged, _) => rows.push((key.to_vec(), UNREADABLE)),
                     }
-                    to.is_empty()
+                    to.is_empty() && !has_failed
                 },
             )?;
+            if has_failed {
+                return Err(ReadError::Corrupt);
+            }
             if to.is_empty() || rows.len() == PAGE_ROWS_MAX {
                 break;
             }
         }
-        Ok((RangeRows { rows, to }, is_hidden))
+        Ok(RangeRows { rows, to })
     }
 
     /// The digest by which homes compare a row. `None`: the row is absent or cannot be read.

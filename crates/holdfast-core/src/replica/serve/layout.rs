@@ -9,7 +9,7 @@ use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::copies::MissingBody;
-use crate::replica::rows::moved::{load_for_moved_row, load_page};
+use crate::replica::rows::moved::{HiddenRows, load_for_moved_row, load_page};
 use crate::replica::serve::moved::{lacks_row, load_for_offered_row, take_moved};
 use crate::replica::step::{About, Step};
 use crate::types::bucket::Copies;
@@ -141,10 +141,12 @@ pub(super) fn digests_to_fill(
 ) -> Result<RangeRows, Refusal> {
     let is_wanted =
         |partition, id| is_filled_by(step.layout(), member, step.me(), partition, step.buckets().known_n(id));
-    match step.rows().page_of_rows(space, from, is_wanted)? {
-        (_, true) if !step.layout().gives_up() => Err(Refusal::Damaged),
-        (page, _) => Ok(page),
-    }
+    let hidden = if step.layout().gives_up() {
+        HiddenRows::Skip
+    } else {
+        HiddenRows::Fail
+    };
+    Ok(step.rows().page_of_rows(space, from, hidden, is_wanted)?)
 }
 
 fn lacking(
