@@ -125,7 +125,7 @@ fn a_removed_disk_is_only_kept_for_salvage() {
             .contains("was removed from the cluster. That began")
     );
     for story in [leaving, failed, removed] {
-        let advice = &story.judge().idle_disks[0].advice;
+        let advice = story.judge().idle_disks[0].advice.text();
         assert!(
             advice.contains("`holdfast salvage OLD_DISK`") && !advice.contains("fsck"),
             "{advice}"
