@@ -26,7 +26,7 @@ pub(crate) fn scan_skipping_corruption(
     to: &[u8],
     visit: &mut dyn FnMut(&[u8], ScannedRow<'_>) -> bool,
 ) -> Result<(), ReadError> {
-    let (mut from, mut by_partition) = (from.to_vec(), false);
+    let (mut from, mut by_partition, mut is_in_damage) = (from.to_vec(), false, false);
     loop {
         // After damage at an unknown key, scan one partition at a time, because the damage may lie far ahead.
         let next = next_partition(&from);
@@ -43,6 +43,9 @@ pub(crate) fn scan_skipping_corruption(
             Ok(()) if stops || until == to => return Ok(()),
             Ok(()) => {
                 from = until.to_vec();
+                // Behind the damage the rest is one scan again. A scan for each of the 65,536 possible partitions would
+                // hold up the node for so long that gossip takes it for dead.
+                by_partition &= !core::mem::take(&mut is_in_damage);
                 continue;
             }
             Err(ReadError::Corrupt) => {}
@@ -59,7 +62,7 @@ pub(crate) fn scan_skipping_corruption(
         } else if visit(&from, ScannedRow::Hidden)
             && let Some(next) = next_partition(&from)
         {
-            from = next;
+            (from, is_in_damage) = (next, true);
         } else {
             return Ok(());
         }

@@ -546,6 +546,21 @@ fn damaged_bodies_that_an_intact_copy_mends_are_no_loss() {
     assert!(!cluster.events.iter().any(is_loss));
 }
 
+/// Behind a damaged block, a handover scanned each of the 65,536 possible partitions in one step. Its member missed
+/// gossip meanwhile, and passed for dead.
+#[test]
+fn a_handover_passes_a_damaged_block_in_few_scans() {
+    let mut cluster = filled(3, 1, None);
+    let key = rows(&cluster, 0, Space::Rows, is_k0).remove(0);
+    let end = [key.as_slice(), &[0]].concat();
+    cluster.nodes[0].1.corrupt_block(Space::Rows, key..end);
+    let before = cluster.nodes[0].1.scan_count();
+    cluster.change(1, edits(&[replace(0, 3)])).expect("chosen");
+    cluster.pass_ms(10_000);
+    let scans = cluster.nodes[0].1.scan_count() - before;
+    assert!(scans < 60_000, "{scans}");
+}
+
 /// The new home's index had no references to the version's parts, so the sweep took its intact chunks for garbage.
 #[test]
 fn the_chunks_of_a_version_without_its_manifest_stay_until_it_is_removed() {

@@ -74,6 +74,7 @@ struct Undo {
 
 #[derive(Debug, Default)]
 struct ReadCounts {
+    scans: AtomicU64,
     rows: AtomicU64,
     chunks: AtomicU64,
 }
@@ -154,6 +155,12 @@ impl MemoryStore {
         [&self.reads.rows, &self.reads.chunks].map(|count| count.load(Ordering::Relaxed))
     }
 
+    /// How many scans of rows have begun so far, including those that found nothing.
+    #[must_use]
+    pub fn scan_count(&self) -> u64 {
+        self.reads.scans.load(Ordering::Relaxed)
+    }
+
     /// Simulates a disk that has used up half of its reserve, so that only deletions find room.
     pub const fn exhaust(&mut self) {
         (self.full, self.exhausted) = (true, true);
@@ -194,6 +201,7 @@ impl Storage for MemoryStore {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), ReadError> {
+        self.reads.scans.fetch_add(1, Ordering::Relaxed);
         self.scan_rows(space, from, to, &mut |key, value| {
             self.reads.rows.fetch_add(1, Ordering::Relaxed);
             visit(key, value)
