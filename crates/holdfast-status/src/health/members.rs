@@ -145,12 +145,18 @@ impl ClusterHealth<'_> {
         for (MemberStatus { name, .. }, report) in self.reporting() {
             if report.copies_lost > 0 {
                 let count = counted(report.copies_lost, "object", "objects");
+                let restart = |condition: &str| {
+                    let stop = AdviceStep::new(StepKind::Stop, format!("stop the server of {name}{condition}"));
+                    let start = AdviceStep::from(Step::StartServer).followed_by(", which clears this");
+                    [stop, start].map(|step| step.of_members([name]))
+                };
                 // No repair lists these objects, because they are readable, and may only be outdated.
                 let restore =
                     AdviceStep::restore_objects(&format!("the outdated ones of the keys in the log of {name}"));
                 findings.push(HealthFinding {
-                    advice: (Advice::first([AdviceStep::salvage_old_disks()]).otherwise([restore]))
-                        .caution(&format!("A restart of {name} clears this.")),
+                    advice: Advice::first([AdviceStep::salvage_old_disks()])
+                        .otherwise([restore].into_iter().chain(restart("")))
+                        .otherwise(restart(" if you miss no write")),
                     ..FindingKind::DataLoss.says(format!(
                         "{count} on {name} had several damaged copies at once: acknowledged writes may be lost."
                     ))

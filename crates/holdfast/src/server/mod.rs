@@ -202,7 +202,7 @@ pub async fn run_node(
         }
         Err(error) if error.is_disk_full() => return Ok(NodeOutcome::DiskFull(error.to_string())),
         Err(StartError::Removed) => return Ok(NodeOutcome::Left { was_drained: false }),
-        Err(error @ StartError::Store(OpenError::Metadata { .. })) => {
+        Err(error @ (StartError::Store(OpenError::Metadata { .. }) | StartError::StoreMissing(_))) => {
             return Ok(NodeOutcome::Refused(start_failure(&error, &config.data)));
         }
         Err(StartError::NodeState) if data_dir.condemn_damaged_rows(&own_identity) => return Ok(NodeOutcome::Restart),
