@@ -1,12 +1,13 @@
 //! A change that leaves one copy reads it first, and damage that nobody can mend holds up nothing else (rule U2).
 
 use holdfast_core::layout::LayoutEdit::{self, Add, Copies, Drain, Remove};
-use holdfast_core::node::HandoverStage;
+use holdfast_core::node::{HandoverStage, Input};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::ids::{ChunkId, PartId, SYSTEM_BUCKET};
+use holdfast_core::types::old_copy::KeptData;
 use holdfast_core::types::paxos::AcceptorState;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
@@ -287,6 +288,29 @@ fn a_version_in_a_damaged_block_holds_up_no_drain() {
     let body = rows(&cluster, 0, Space::Bodies, is_version).remove(0);
     for (space, key) in [(Space::Rows, record), (Space::Bodies, body)] {
         assert!(matches!(cluster.nodes[0].1.get(space, &key), Ok(Some(_))));
+    }
+}
+
+/// The member that stays set its rows aside during the drain, and got the records back without their bodies. The drain
+/// ended, and nothing named the old rows, which had the only intact bodies.
+#[test]
+fn a_drain_waits_for_the_salvage_of_old_rows_that_may_have_the_last_bodies() {
+    let mut cluster = filled(3, 0, None);
+    cluster.loses =
+        |_, _, message| matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Digests(..)));
+    cluster.change(0, edits(&drains(&cluster))).expect("chosen");
+    (1..3).for_each(|at| rot(&mut cluster, at, Space::Bodies, is_k0));
+    cluster.isolate(0);
+    cluster.nodes[0].1.set_rows_aside(KeptData::of_old_copy(None));
+    cluster.restart_as(0, true);
+    cluster.loses = |_, _, _| false;
+    let needs_salvage = |cluster: &SmallCluster| cluster.notices.contains(&Notice::OldRowsNeedSalvage);
+    assert!(happens(&mut cluster, 5 * MINUTE_MS, needs_salvage));
+
+    let is_settled = |cluster: &SmallCluster| !cluster.nodes[0].0.layout().is_joint();
+    for is_unsalvaged in [true, false] {
+        cluster.feed(0, Input::UnsalvagedRows(is_unsalvaged));
+        assert_eq!(happens(&mut cluster, 5 * MINUTE_MS, is_settled), !is_unsalvaged);
     }
 }
 
