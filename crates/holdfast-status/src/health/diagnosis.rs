@@ -77,6 +77,11 @@ impl ClusterHealth<'_> {
             let has_failure = causes.iter().any(|one| takes_copies(one.kind) && !is_planned(one.kind));
             causes.retain(|one| !is_consequence(one.kind) || (one.kind == FindingKind::CatchingUp && !has_failure));
         }
+        // While refills make requests fail, no repair or salvage can judge a loss. So their way out comes first.
+        let has_way_out = |one: &HealthFinding| one.kind == FindingKind::Refilling && one.advice.ways.len() > 1;
+        if causes.iter().any(has_way_out) && findings.iter().any(|one| one.kind == FindingKind::Unavailable) {
+            causes.sort_by_key(|one| one.advice == FindingKind::DataLoss.advice());
+        }
         if let Some(NextStep {
             advice, plan, is_ready, ..
         }) = self.step_without_outage()

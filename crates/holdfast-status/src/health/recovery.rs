@@ -148,10 +148,28 @@ impl Outage<'_> {
         // No refill ends or gets stuck before a majority has confirmed its disk (rule S1), which may never happen.
         let advice = if health.lacks_registry() {
             health.rescue_of_registry(self.revival())
+        } else if let Some(swap) = self.swap_of_emptied_disks() {
+            waiting.otherwise([swap])
         } else {
             waiting.otherwise(health.end_of_unconfirmed_refills())
         };
         advice.caution(ERASE_NOTHING)
+    }
+
+    /// The step for emptied disks that may not give up, because no confirmed member supplies a registry (rule U4). They
+    /// have no old rows, so once they are swapped they can be removed together with the dead ones.
+    fn swap_of_emptied_disks(&self) -> Option<Step> {
+        let health = self.health;
+        let mut refilling = Vec::from_iter(health.members_up().filter(|member| health.is_refilling(member)));
+        if !health.has_disks() || refilling.iter().any(|member| health.is_rolled_back(member)) {
+            return None;
+        }
+        refilling.retain(|member| (health.reports.get(&member.id)).is_some_and(|own| own.lacks_registry == Some(true)));
+        let disks = Hardware::Disks {
+            count: refilling.len(),
+            places: Some(self.places(&refilling)),
+        };
+        (!refilling.is_empty()).then(|| Step::Supply(disks, names(&refilling)))
     }
 
     /// Whether removing the dead members may lose writes. It checks both rule G4, which counts only the homes of each

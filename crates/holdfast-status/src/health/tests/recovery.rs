@@ -232,6 +232,17 @@ fn nobody_waits_for_a_refill_that_no_majority_can_confirm() {
     story.proposes(None, "restart node-1 once with `--disk-lost=give-up`");
 }
 
+/// The status advised `--disk-lost=give-up`, which the disk refused, because the only other one was not confirmed.
+#[test]
+fn an_emptied_disk_that_may_not_give_up_is_swapped() {
+    let mut story = (3..=6).fold(machine(6, 4, true), Story::failed);
+    story.member(2).facts.insert(facts()).trust = Trust::Filling;
+    story.report(2).lacks_registry = Some(false);
+    story.proposes(None, "`--disk-lost=give-up`");
+    story.report(2).lacks_registry = Some(true);
+    story.proposes(None, "Otherwise mount an empty disk at a:/mnt/d2");
+}
+
 /// Two refills and a member with a damaged block waited for each other. Giving up would have lost what the block hides.
 #[test]
 fn a_damaged_block_that_holds_up_refills_is_salvaged() {
@@ -239,6 +250,9 @@ fn a_damaged_block_that_holds_up_refills_is_salvaged() {
     (2..=3).for_each(|number| story.member(number).facts.insert(facts()).trust = Trust::Filling);
     assert!(!story.diagnosis().action().contains("salvage"));
     story.report(1).damage.get_or_insert_default().is_lasting = true;
+    story.proposes(None, "--as-last-copy");
+    // What a repair could not heal meanwhile hid that way behind the advice to restore objects.
+    story.report(1).unhealed = 5;
     story.proposes(None, "--as-last-copy");
 }
 
