@@ -80,7 +80,8 @@ pub fn conclude(log_format: LogFormat, ended: Result<(), Failure>) -> Result<(),
     if let Err(failure) = &ended
         && log_format == LogFormat::Json
     {
-        error!(advice = failure.advice, state = %failure.changes, "{}", failure.what);
+        let next = failure.next.as_ref().map(|next| serde_json::json!(next).to_string());
+        error!(advice = failure.advice, next, state = %failure.changes, "{}", failure.what);
         std::process::exit(failure.exit as i32);
     }
     ended
