@@ -87,7 +87,7 @@ impl ClusterHealth<'_> {
     }
 
     /// The steps that read what is intact in and behind damaged blocks, if no refill can mend those (rule R4).
-    fn salvage_of_damaged_blocks(&self) -> Option<Vec<Step>> {
+    pub(super) fn salvage_of_damaged_blocks(&self) -> Option<Vec<Step>> {
         let blocked = self.with_damaged_blocks();
         (self.mend_without_peers(blocked.first()?))
             .or_else(|| self.damage_beyond_budget().map(|_| self.as_last_copies(&blocked)))
@@ -144,9 +144,10 @@ impl ClusterHealth<'_> {
     /// Adapts the advice on lost data. A single node has no other disk to bring back, and what seems lost behind a damaged
     /// block may still be intact, so its salvage comes before a restore.
     pub(super) fn adapt_advice_on_losses(&self, findings: &mut [HealthFinding]) {
-        let is_general = |finding: &&mut HealthFinding| finding.advice == FindingKind::DataLoss.advice();
-        for HealthFinding { advice, .. } in findings.iter_mut().filter(is_general) {
-            if self.was_always_alone() {
+        let is_loss =
+            |finding: &&mut HealthFinding| matches!(finding.kind, FindingKind::DataLoss | FindingKind::ChunkShort);
+        for HealthFinding { advice, .. } in findings.iter_mut().filter(is_loss) {
+            if self.was_always_alone() && *advice == FindingKind::DataLoss.advice() {
                 *advice = restore_or_delete();
             }
             let is_restore = |way: &AdviceWay| way.steps.iter().any(|step| step.kind == StepKind::RestoreObjects);

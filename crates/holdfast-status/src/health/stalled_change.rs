@@ -80,7 +80,9 @@ impl ClusterHealth<'_> {
             repair.otherwise([cancel.followed_by(", which drops no copy. Repeat the change once the damage is mended")])
         } else {
             let salvage = AdviceStep::from(Step::SalvageOldDisk).followed_by(" on each removed disk or copy");
-            (repair.otherwise([salvage]).otherwise([Step::RestoreObjects])).otherwise([Step::DeleteObjects])
+            let blocks = self.salvage_of_damaged_blocks().unwrap_or_default();
+            let mended = repair.otherwise([salvage]).otherwise(blocks);
+            (mended.otherwise([Step::RestoreObjects])).otherwise([Step::DeleteObjects])
         };
         advice.caution(ERASE_NOTHING)
     }

@@ -89,10 +89,12 @@ fn a_change_that_damage_holds_up_has_a_way_out() {
         "{problem}"
     );
     stalled(drain(), false, 60).proposes(None, "`holdfast cluster cancel`");
-    stalled(drain(), true, 60).proposes(None, "delete them");
-    // After a repair the lost objects come first. Their records may be intact in the block.
+    for way in ["--as-last-copy", "delete them"] {
+        stalled(drain(), true, 60).proposes(None, way);
+    }
+    // Findings on lost writes come first. Their records may be intact in the block.
     let mut repaired = stalled(drain(), false, 60);
-    repaired.report(1).unhealed = 1;
+    repaired.report(1).copies_lost = 1;
     repaired.proposes(
         None,
         "--as-last-copy` on node-1, and start them again. Otherwise restore",
