@@ -58,6 +58,8 @@ def piece_bytes(piece):
 class Evidence:
     def __init__(self):
         self.rotten_units, self.rotten_pieces = [], set()
+        # Only a change of members or copies lets a home drop a record. Any other removal must not excuse a loss.
+        self.trusts_removals = False
 
     def note_damage(self, path, original, span):
         starts = [0, *(found.start() for found in UNIT_STARTS.finditer(original)), len(original)]
@@ -77,7 +79,8 @@ class Evidence:
             rows, journal = self.intact(store), self.intact(store, ["*.jnl"])
             for subject in ledger:
                 write = ledger.last(subject)
-                later = after_removal(subject.name, journal) if subject.kind == "object" and write.state and not subject.version else None
+                may_be_dropped = self.trusts_removals and subject.kind == "object" and write.state and not subject.version
+                later = after_removal(subject.name, journal) if may_be_dropped else None
                 if any(trace in (rows if later is None else later) for trace in write.traces):
                     found.add(subject)
         return found

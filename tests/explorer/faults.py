@@ -41,6 +41,7 @@ def snapshot(run, step):
     with world.switched_off(members_of(run, step)):
         for member in members_of(run, step):
             world.snapshots[member] = world.new_path(f"snapshot-{member}")
+            world.snapshot_at[member] = len(world.starts)
             files.copy_tree(world.place(member), world.snapshots[member])
 
 
@@ -117,6 +118,7 @@ def rot_piece(run, step):
 
 
 def grow(run, step):
+    run.evidence.trusts_removals = True
     if all(run.join(host) for host in step.words if host not in run.world.machines):
         run.shell.run(["cluster", "add", *step.words, "--yes"], CHANGE_S_MAX)
 
@@ -127,6 +129,7 @@ def reduce(run, arguments):
     up = [world.place(member) for member in world.present() if world.runs(host_of(member)) and member not in world.stopped]
     # After an earlier reduction the disks have the bytes of dropped copies, which would pass for intact ones.
     whole = set() if run.has_reduced else run.evidence.whole(run.ledger, up)
+    run.evidence.trusts_removals = True
     done, run.has_reduced = run.shell.run([*arguments, "--yes"], CHANGE_S_MAX), True
     return done, whole
 

@@ -4,7 +4,6 @@ Every function here is pure, and raises a `Violation` of one of these kinds. `te
 """
 
 import json
-from collections import Counter
 from dataclasses import dataclass, field
 from datetime import datetime
 
@@ -73,19 +72,6 @@ class Told:
         causes = [subject, *[bucket] * (bucket in ledger and state is None)]
         # An object that is listed can be named, so a span of time is not enough.
         return not isinstance(state, Unreadable) and any(self.covers(ledger.last(cause)) for cause in causes)
-
-
-def can_expose(restored, starts):
-    """Whether a member with later data has started while a restored one was still in its first run (rule S1).
-
-    `starts` has the members of each start since the restore, at which no other member was running.
-    """
-    counts = Counter()
-    for members in starts:
-        counts.update(members)
-        if members - restored:
-            return any(counts[member] <= 1 for member in restored)
-    return False
 
 
 def excuse(ledger, subject, state, told, restored, spared):

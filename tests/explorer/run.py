@@ -11,6 +11,7 @@ from damage import files
 from explorer import clients, evidence, hands, oracle
 from explorer.faults import FAULTS
 from explorer.follower import EFFECT_S, GREEN, RESTORE, Follower
+from explorer.fork import Fork
 from explorer.ledger import Ledger, Subject, Unreadable, Write
 from explorer.shapes import SHAPES
 from explorer.shell import Shell
@@ -67,11 +68,11 @@ class Run:
     def __init__(self, stage, story):
         self.stage, self.story, self.began, self.lines = stage, story, time.monotonic(), []
         self.world = stage.new_world(SHAPES[story.shape], self.log)
+        self.world.plugs_in_running = story.seed % 2 == 0
         self.shell, self.evidence, self.told = Shell(self.world, story.interruption, self.log), evidence.Evidence(), oracle.Told()
         self.follower, self.ledger, self.last_status = Follower(self), Ledger(), None
         # The subjects whose last copy a snapshot has replaced, and the members whose data a step has harmed.
         self.restored, self.struck, self.has_reduced = set(), set(), False
-        # A restore while all other members were away: the restored members, the number of earlier starts, and what only the others have.
         self.fork = None
         # The last reads. One that fails as it did then is not tried again.
         self.seen = {}
@@ -115,13 +116,10 @@ class Run:
 
     def note_fork(self, restored):
         world = self.world
-        if set(world.present()) <= restored | world.stopped:
+        if restored and set(world.present()) <= restored | world.stopped:
             kept = self.evidence.with_record(self.ledger, list(map(world.place, restored)))
-            self.fork = restored, len(world.starts), self.evidence.with_record(self.ledger, self.directories()) - kept
-
-    def undone_unnoticeably(self):
-        members, start_count, elsewhere = self.fork or (set(), 0, set())
-        return self.restored if oracle.can_expose(members, self.world.starts[start_count:]) else self.restored | elsewhere
+            elsewhere = self.evidence.with_record(self.ledger, self.directories()) - kept
+            self.fork = Fork(world, restored, {subject: self.ledger.last(subject) for subject in elsewhere})
 
     def join(self, host, is_witness=False):
         if token := self.shell.token():
@@ -198,7 +196,8 @@ class Run:
             self.counts.update([f"ending: {ending}", *["interrupted"] * self.shell.has_interrupted])
             if seen is not None:
                 self.counts.update(["something is lost"] * bool(self.ledger.wrong(seen)))
-                self.counts.update(oracle.check_losses(self.ledger, seen, self.told, self.undone_unnoticeably(), spared))
+                undone = self.restored | (self.fork.undone(self.ledger, seen) if self.fork else set())
+                self.counts.update(oracle.check_losses(self.ledger, seen, self.told, undone, spared))
                 self.check_erased(seen)
         finally:
             self.world.close()

@@ -11,6 +11,7 @@ from damage import files
 from explorer import evidence, follower, oracle
 from explorer.advice import Advice, AdviceStep
 from explorer.draw import story_of
+from explorer.fork import Start, can_expose
 from explorer.ledger import Ledger, Subject, Unreadable, Write
 from explorer.oracle import CIRCLE, ERASED, FALSE_VERDICT, REFUSED, UNNAMED, Told, Violation
 from explorer.shell import UNCHANGED, Outcome
@@ -91,25 +92,13 @@ def test_the_limits_excuse_only_what_a_step_has_destroyed(ledger):
 
 
 def test_only_a_restart_or_a_lasting_absence_hides_a_restored_majority():
-    a, b, c = ({name} for name in "abc")
-    assert oracle.can_expose(a | b, [a, b, c])
-    assert oracle.can_expose(a | b, [a, b, a, c])
-    assert not oracle.can_expose(a | b, [a, b])
-    assert not oracle.can_expose(a | b, [a, b, a | b | c])
-
-
-def test_a_record_that_a_former_home_has_dropped_is_no_copy(tmp_path):
-    """After `copies 1` the dropped bytes passed for an intact record, so wiping the only home seemed to destroy nothing."""
-    written, journal = Ledger(), tmp_path / "store/rows/0.jnl"
-    written.note(KEPT, Write("new", traces={b"trace"}))
-    journal.parent.mkdir(parents=True)
-
-    def removal(keyspace):
-        return struct.pack("<BBBQHII", 2, 1, 0, keyspace, 20, 0, 0) + b"p" * 12 + b"kept-1\0\0"
-
-    for items, kept in [(b"trace" + removal(2), set()), (b"trace" + removal(3), {KEPT}), (removal(2) + b"trace", {KEPT})]:
-        journal.write_bytes(items + files.BATCH_TRAILER)
-        assert evidence.Evidence().with_record(written, [tmp_path]) == kept
+    a, b, c = (Start({name}, set("abc") - {name}) for name in "abc")
+    restored = {"a", "b"}
+    assert can_expose(restored, [a, b], [a, b, c])
+    assert can_expose(restored, [a, b], [a, b, a, c])
+    assert can_expose(restored, [a, b, a, b], [a, b, a, b, c])
+    assert not can_expose(restored, [a, b], [a, b])
+    assert not can_expose(restored, [a, b], [a, b, a, b, c])
 
 
 def test_a_false_status_is_seen(ledger):

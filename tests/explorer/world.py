@@ -15,6 +15,8 @@ from damage import files
 from fixtures.machine import PORTS_PER_MACHINE, Machine
 from fixtures.site import HTTP, PROGRESS_S_MAX
 
+from explorer.fork import Start
+
 WITNESS = "w"
 # The names of the machines that join later. With the founders they fit into one range of reserved ports.
 NEW_HOSTS = "defgh"
@@ -50,8 +52,10 @@ class World:
             self.add_machine(host, [member for member in shape.members() if host_of(member) == host])
         # The members that an operator can bring back, and those that have left for good.
         self.stopped, self.gone = set(), set()
-        # The members of each start, in order.
-        self.starts = []
+        # All starts in order, how many of them preceded each member's snapshot, and the members whose first disk has left.
+        self.starts, self.snapshot_at, self.ever_shelved = [], {}, set()
+        # Whether a disk returns while its machine runs, or by a reboot.
+        self.plugs_in_running = False
         # The latest snapshot of each member, the disks of lost machines, and what the operator was told to erase.
         self.snapshots, self.shelf, self.erased = {}, [], []
         # Further steps of a story by their verbs, as `function(run, step)`, and of an operator by their kinds, as in `hands.py`.
@@ -106,9 +110,13 @@ class World:
         """The machines that should run, but whose server has ended."""
         return [host for host in self.machines if not self.runs(host) and host not in self.stopped | self.gone]
 
+    def note_start(self, members):
+        running = {member for member in self.present() if self.runs(host_of(member))}
+        self.starts.append(Start(members, running - self.stopped - members))
+
     def launch(self, host, *flags):
         self.stopped.discard(host)
-        self.starts.append(set(self.members_of(host)) - self.stopped - self.gone)
+        self.note_start(set(self.members_of(host)) - self.stopped - self.gone)
         self.machines[host].launch([self.paths[member] for member in self.members_of(host)], *self.flags(host), *flags)
 
     def shut_down(self, host):
@@ -162,14 +170,15 @@ class World:
 
     def bring_back(self, members):
         disks = set(filter(self.is_disk, members))
-        for disk in disks:
-            self.paths[disk].unlink()
-            self.place(disk).rename(self.paths[disk])
-            self.stopped.remove(disk)
-        for host in filter(self.runs, set(map(host_of, disks))):
-            # Without the signal, the launcher would try the paths again only after a minute.
-            self.machines[host].launcher.send_signal(signal.SIGHUP)
-            self.starts.append(disks)
+        with self.switched_off([] if self.plugs_in_running else disks):
+            for disk in disks:
+                self.paths[disk].unlink()
+                self.place(disk).rename(self.paths[disk])
+                self.stopped.remove(disk)
+            for host in filter(self.runs, set(map(host_of, disks))):
+                # Without the signal, the launcher would try the paths again only after a minute.
+                self.machines[host].launcher.send_signal(signal.SIGHUP)
+                self.note_start(disks)
         # A server that has refused to start without these disks is started again.
         for member in sorted((set(members) - disks) | set(self.ended()).intersection(map(host_of, disks))):
             self.launch(member)
@@ -181,6 +190,7 @@ class World:
         self.take_out(member, self.shelf[-1])
         self.stopped.discard(member)
         self.gone.add(member)
+        self.ever_shelved.add(member)
 
     def mount_empty_disks(self, members):
         """A machine with one disk leaves with it, and the status then asks for a new one."""

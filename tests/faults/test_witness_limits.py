@@ -97,7 +97,9 @@ def test_a_server_that_fails_again_before_it_has_its_single_copies_is_replaced_a
         c.variables["HOLDFAST_TOKEN"] = a.result("cluster", "token")["token"]
         c.launch(disks(work, c, 1), SHARED, "--join", a.node_address)
         a.wait_for_members(3)
-        proposal = a.wait_for(lambda: a.get("/v1/cluster/recovery")["proposal"], lambda found: found and found["step"] == "replace")
+        proposal = a.wait_for(
+            lambda: a.get("/v1/cluster/recovery")["proposal"], lambda found: found and (found["gives_up"] or found["step"] == "replace")
+        )
         assert not proposal["gives_up"] and "may be undone" not in str(proposal), proposal
         a.holdfast("recover", "--yes")
         wait_for_green(a)

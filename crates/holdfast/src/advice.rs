@@ -233,3 +233,24 @@ fn metadata_advice(fault: MetadataFault, home: &Path) -> Advice {
         ),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_failure_that_would_come_again_names_the_salvage() {
+        for comes_again in [false, true] {
+            let failure = StoreFailure {
+                doing: "merging tables",
+                cause: "a block is damaged".into(),
+                comes_again,
+                is_disk_full: false,
+                found_no_room: false,
+                is_hung: false,
+            };
+            let text = store_advice(&failure, Path::new("/data")).text();
+            assert_eq!(text.contains("`holdfast salvage /data`"), comes_again, "{text}");
+        }
+    }
+}

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_client::types::advice::StepKind;
 use holdfast_node::cluster::MasterKeyPlace;
 use holdfast_objects::encryption::key_report::{MasterKeyReport, MasterKeyState};
 use holdfast_objects::encryption::vault::VaultFault;
@@ -22,6 +23,9 @@ pub(super) struct KeyHolder<'a> {
     pub(super) key: &'a MasterKeyReport,
     pub(super) conditions: &'a BTreeMap<String, RaisedCondition>,
 }
+
+const STOP_LOSES_KEY: &str =
+    "Stop no server until Vault works again: its memory may hold the last copy of the master key.";
 
 impl KeyHolder<'_> {
     fn has_key(&self) -> bool {
@@ -58,6 +62,20 @@ impl ClusterHealth<'_> {
             &self.key_holders(),
             &Vec::from_iter(down.map(|member| member.name.as_str())),
         )
+    }
+
+    /// Warns of the advice to stop a node for another problem while it could not get its master key back (rule U7).
+    pub(super) fn with_key_kept(&self, mut found: HealthDiagnosis) -> HealthDiagnosis {
+        let is_at_risk = |holder: &KeyHolder<'_>| holder.has_key() && holder.vault_fault().is_some();
+        if self.key_holders().iter().any(is_at_risk) {
+            let others = found.others.iter_mut().map(|other| &mut other.advice);
+            for advice in others.chain([&mut found.advice]) {
+                if advice.steps().any(|step| step.kind == StepKind::Stop) {
+                    *advice = std::mem::take(advice).caution(STOP_LOSES_KEY);
+                }
+            }
+        }
+        found
     }
 
     /// Makes a refusal of Vault the problem while a node counts down to forgetting the key, because every other
@@ -219,8 +237,6 @@ fn names_of(servers: &[KeyHolder<'_>], is_meant: impl Fn(&KeyHolder<'_>) -> bool
 
 #[cfg(test)]
 mod tests {
-    use holdfast_client::types::advice::StepKind;
-
     use super::*;
 
     /// The first step for a node that has restarted beside a new Vault, while another node still has the key.

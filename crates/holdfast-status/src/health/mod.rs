@@ -309,7 +309,9 @@ impl ClusterHealth<'_> {
             protection: Some(self.protection().clone()),
             losses: self.losses(),
             shared_drives: self.shared_drives(),
-            diagnosis: diagnosis.map(|found| self.with_countdown_first(self.with_witness(found, &summary.findings))),
+            diagnosis: diagnosis
+                .map(|found| self.with_countdown_first(self.with_witness(found, &summary.findings)))
+                .map(|found| self.with_key_kept(found)),
             witness: self.witness_figures(),
             members: members.iter().map(|member| (member.id, health(member))).collect(),
             idle_disks,

@@ -2,6 +2,7 @@
 
 use holdfast_client::types::cluster::HealthVerdict::Ok;
 use holdfast_core::types::ids::NodeId;
+use holdfast_objects::encryption::vault::VaultFault;
 use holdfast_objects::features::backup::history::ReportedBackup;
 use holdfast_objects::server::conditions::MemberConditions;
 
@@ -172,4 +173,18 @@ fn a_node_with_an_empty_disk_is_admitted_and_then_replaces_its_former_self() {
         joined.member(number).address = "b:9002".to_owned();
     }
     joined.proposes(Some(Replace), "Run `holdfast recover`.");
+}
+
+/// The advice was to restart a node to clear an alarm, although a sealed Vault could not give it the master key back.
+#[test]
+fn advice_to_stop_a_node_warns_while_vault_fails() {
+    for fault in [None, Some(VaultFault::NoToken)] {
+        let mut story = Story::of(3);
+        let key = serde_json::json!({ "state": "usable", "is_new": false, "vault": { "fault": fault } });
+        story.report(2).master_key = Some(serde_json::from_value(key).unwrap());
+        story.report(2).copies_lost = 1;
+        let advice = story.diagnosis().advice;
+        assert!(advice.steps().any(|step| step.kind == StepKind::Stop));
+        assert_eq!(advice.caution.contains("master key"), fault.is_some());
+    }
 }
