@@ -172,12 +172,6 @@ fn past_ids(bucket: &Bucket) -> impl Iterator<Item = BucketId> {
 }
 
 impl Registry {
-    /// Whether the registry has no row at all, not even that of a deleted bucket or key.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.entries().next().is_none()
-    }
-
     #[must_use]
     pub fn bucket(&self, name: &str) -> Option<&Arc<Bucket>> {
         self.buckets

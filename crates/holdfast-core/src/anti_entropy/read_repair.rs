@@ -169,7 +169,14 @@ impl ReadRepairOp {
         let complete = merged.has_bodies_in(&bodies);
         if self.is_own_damaged && self.has_read_all_homes(step) && !(complete && self.is_mended_by(&merged)) {
             let mut intact = (step.layout()).tally(self.place.partition, self.place.copies(self.n), majority);
-            self.answered.iter().for_each(|home| intact.set(*home, Vote::Yes));
+            // A home that lacks this write and has lost a body of its own may still repair that from the others.
+            let lacks_write = |record: &Record| {
+                (self.own_remains.as_ref()).is_some_and(|own| !record.context().includes(own.record.context()))
+            };
+            let behind = self.remains.iter().filter(|(_, record)| lacks_write(record));
+            for home in self.answered.iter().chain(behind.map(|(home, _)| home)) {
+                intact.set(*home, Vote::Yes);
+            }
             step.rows_mut()
                 .note_beyond_repair(&self.place, intact.verdict() == QuorumState::Met);
         }
@@ -259,7 +266,7 @@ impl ReadRepairOp {
         // An acknowledged write is on two homes. If only bodies are damaged here, this home still knows its record. Nor
         // can another home have lost a write if the intact copies cover its record.
         let is_covered = |node: &NodeId| {
-            (self.remains.iter()).any(|(home, record)| home == node && copy.record.context().includes(record.context()))
+            (self.remains.iter()).any(|(home, record)| home == node && !copy.record.clone().merge(record))
         };
         let nodes = Vec::from_iter(self.damaged.iter().copied().filter(|node| !is_covered(node)));
         if nodes.len() + usize::from(self.own_remains.is_none()) > 1 {

@@ -189,8 +189,7 @@ impl Node {
         dispatch.step.disk_mut().judge_trust();
         dispatch.step.disk_mut().judge_lives();
         dispatch.begin_due_work();
-        if dispatch.step.disk_mut().judge_refill() {
-            OldRecordsOp::give_up(dispatch.step.replica_mut());
+        if OldRecordsOp::give_up_if_due(dispatch.step.replica_mut()) {
             dispatch.begin_due_work();
         }
         track_piece_refill(dispatch.step.replica_mut());

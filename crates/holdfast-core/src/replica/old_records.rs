@@ -116,24 +116,36 @@ fn read_record(old: &dyn OldRows, key: &[u8], row: &[u8]) -> Result<(Place, Reco
 pub(crate) struct OldRecordsOp {
     id: OpId,
     page: OldRecords,
+    /// Whether the refill goes on after this page. If not, the page only records that a layout change gives up.
+    is_of_refill: bool,
     is_merged: bool,
     has_reported_failure: bool,
 }
 
 impl OldRecordsOp {
     pub(crate) fn spawn(step: &mut ReplicaStep<'_>, page: OldRecords) {
+        Self::spawn_for(step, page, true);
+    }
+
+    fn spawn_for(step: &mut ReplicaStep<'_>, page: OldRecords, is_of_refill: bool) {
         let op = Self {
             id: step.new_op(),
             page,
+            is_of_refill,
             is_merged: false,
             has_reported_failure: false,
         };
         step.io_mut().spawned.push(Box::new(op));
     }
 
-    /// Begins to give a refill up. The first page is a setting that tells all members of that, as the registry spreads
-    /// (rule U3). It depends on the time alone, so members that write the same one agree without a round.
-    pub(crate) fn give_up(step: &mut ReplicaStep<'_>) {
+    /// Returns true if it has begun to give up, for this disk's refill or for a layout change. The first page is a setting
+    /// that tells all members of that, as the registry spreads (rule U3). It depends on the time alone, so members that
+    /// write the same one agree without a round.
+    pub(crate) fn give_up_if_due(step: &mut ReplicaStep<'_>) -> bool {
+        let is_of_refill = step.disk_mut().judge_refill();
+        if !step.disk_mut().notices_change_that_gives_up() && !is_of_refill {
+            return false;
+        }
         let entry = RegistryEntry::Setting(StoredSetting {
             name: format!("{GIVEN_UP_PREFIX}{}", step.now().wall_ms),
             value: Some("".into()),
@@ -143,7 +155,8 @@ impl OldRecordsOp {
         let mut page = OldRecords::default();
         page.rows.records.push((place, copy));
         page.next = is_rolled_back(step.io().storage).then(OldRecordsCursor::default);
-        Self::spawn(step, page);
+        Self::spawn_for(step, page, is_of_refill);
+        true
     }
 
     fn merge(&mut self, step: &mut ReplicaStep<'_>) {
@@ -191,7 +204,9 @@ impl Operation<ReplicaLayer> for OldRecordsOp {
     }
 
     fn own_synced(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
-        step.disk_mut().old_records_taken(self.page.next.take());
+        if self.is_of_refill {
+            step.disk_mut().old_records_taken(self.page.next.take());
+        }
         Progress::Done
     }
 

@@ -50,7 +50,7 @@ impl Inner {
                  members that are down. Otherwise stop every server, and run `holdfast salvage DIR --as-last-copy` as \
                  `holdfast cluster status` says"
             ),
-            Notice::OldRowsNeedSalvage => self.mark_latest_old_copy(),
+            Notice::OldRowsNeedSalvage => self.mark_old_copies(),
             Notice::DutyDelayed(DiskDuty::DeclareDisks, obstacle) => {
                 info!(
                     "further disks cannot join yet: {}",

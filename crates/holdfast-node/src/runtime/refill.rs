@@ -10,7 +10,8 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use holdfast_core::node::{Input, OldRecords, RefillStatus, RefillWaits};
-use holdfast_core::types::old_copy::OldRecordsCursor;
+use holdfast_core::types::old_copy::{OldRecordsCursor, ROLLED_BACK_KEY};
+use holdfast_core::types::storage::Space;
 use holdfast_store::salvage::OldStore;
 use holdfast_store::{is_unsalvaged, old_copies, set_unsalvaged};
 use tracing::{error, warn};
@@ -83,14 +84,12 @@ impl Inner {
         }
     }
 
-    /// Marks the latest old copy as unsalvaged, for a refill that has ended without reading it.
-    pub(super) fn mark_latest_old_copy(&self) {
+    /// Marks as unsalvaged the old copies that the running refill was to replace.
+    pub(super) fn mark_old_copies(&self) {
         let inner = self.itself.clone();
         self.runtime.spawn_blocking(move || {
             let Some(inner) = inner.upgrade() else { return };
-            let copies = old_copies(&inner.data.join("store"));
-            let marked = copies.and_then(|all| all.first().map_or(Ok(()), |(_, path)| set_unsalvaged(path, true)));
-            if let Err(cause) = marked {
+            if let Err(cause) = mark_since_last_refill(&inner.data.join("store")) {
                 error!(
                     %cause,
                     "the old records may hold the last copies of some writes, and cannot be marked. Run `holdfast \
@@ -129,6 +128,17 @@ async fn await_salvage(inner: Weak<Inner>) {
         };
         let _ = tokio::task::spawn_blocking(move || inner.check_set_aside_rows()).await;
     }
+}
+
+/// Rows that were set aside during a refill have not replaced the ones before them, so those are marked too.
+fn mark_since_last_refill(store: &Path) -> io::Result<()> {
+    for (_, path) in old_copies(store)? {
+        set_unsalvaged(&path, true)?;
+        if OldStore::open(&path).is_ok_and(|rows| rows.get(Space::Meta, ROLLED_BACK_KEY).is_none()) {
+            break;
+        }
+    }
+    Ok(())
 }
 
 fn find_set_aside_rows(store: &Path) -> io::Result<Option<SetAsideRows>> {

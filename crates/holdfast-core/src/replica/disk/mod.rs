@@ -50,6 +50,8 @@ pub(crate) struct DiskState {
     refill: RefillState,
     /// Whether rows that this disk has set aside wait for a salvage. The runtime knows that, also after a restart.
     has_unsalvaged_rows: bool,
+    /// Whether this run has noticed that the present layout gives data up.
+    has_seen_giving_up: bool,
     /// The homes of the old layout whose rows and acceptor states this node has copied since the layout changed.
     filled_from: BTreeSet<NodeId>,
     /// What this node has heard of the other members' disks.
@@ -104,6 +106,7 @@ impl DiskState {
             trust: DiskTrust::new(announcement, is_alone, identity.disk),
             refill,
             has_unsalvaged_rows: false,
+            has_seen_giving_up: false,
             filled_from: BTreeSet::new(),
             peer_history: PeerHistory::read(storage)?,
             clock: Clock::start(bound),

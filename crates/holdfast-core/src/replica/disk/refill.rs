@@ -13,6 +13,7 @@ use bytes::Bytes;
 
 use crate::config::NodeConfig;
 use crate::layout::LayoutStamp;
+use crate::registry::RegistryEntry;
 use crate::replica::disk::Disk;
 use crate::replica::disk::identity::{DataState, IDENTITY_KEY, Identity};
 use crate::replica::disk::peer_history::HEARD_KEY;
@@ -185,7 +186,9 @@ impl Disk<'_> {
                 .parse()
                 .is_ok_and(|at_ms: u64| at_ms >= born_ms)
         };
-        if (self.buckets().registry().settings(GIVEN_UP_PREFIX)).any(|(name, _)| is_later(name)) {
+        if self.layout().gives_up()
+            || (self.buckets().registry().settings(GIVEN_UP_PREFIX)).any(|(name, _)| is_later(name))
+        {
             self.require_salvage_of_old_rows();
         }
     }
@@ -197,10 +200,26 @@ impl Disk<'_> {
         }
     }
 
+    /// Whether fewer than `needed` of the other `homes` have been complete ever since this disk was rolled back. Its
+    /// refill can then end only because one of them has given up, whose setting may not have arrived, or may not exist
+    /// because it runs release 0.5.0.
+    pub(super) fn depends_on_fellows(&self, homes: &[NodeId], needed: usize) -> bool {
+        let sound = (homes.iter()).filter(|home| **home != self.me() && !self.state.refill.fellows.contains(home));
+        homes.contains(&self.me()) && sound.count() < needed
+    }
+
+    /// Returns true once for each layout change that gives members or damaged rows up, so that it is recorded (rule U3).
+    pub(crate) fn notices_change_that_gives_up(&mut self) -> bool {
+        let gives_up = self.layout().gives_up() && self.layout().voters().any(|voter| voter == self.me());
+        !core::mem::replace(&mut self.state.has_seen_giving_up, gives_up) && gives_up
+    }
+
     /// A refilling disk has rows of the registry only from a sound member, or from an operator's salvage (rule R4).
     fn lacks_registry(&self) -> bool {
         let is_sound = |node| self.trust_of(node) == Some(Trust::Sound);
-        self.buckets().registry().is_empty() && !self.others_up().any(is_sound)
+        let is_giving_up =
+            |entry| matches!(entry, RegistryEntry::Setting(one) if one.name.starts_with(GIVEN_UP_PREFIX));
+        self.buckets().registry().entries().all(is_giving_up) && !self.others_up().any(is_sound)
     }
 
     fn others_up(&self) -> impl Iterator<Item = NodeId> {

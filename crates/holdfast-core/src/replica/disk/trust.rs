@@ -429,7 +429,8 @@ impl Disk<'_> {
         let (quorums, mut partitions) = (self.buckets().registry().quorums(layout), layout.partitions());
         // W homes stored each write, perhaps the lost disk among them. So the refill must compare with enough other
         // homes to reach at least one of the other W - 1.
-        let is_full = |partition: Partition, (n, w): (u8, u8)| {
+        let mut depends_on_fellows = false;
+        let mut is_full = |partition: Partition, (n, w): (u8, u8)| {
             let homes: Vec<NodeId> = layout.old_homes(partition, n).collect();
             let count = layout.old_list(partition, n).len();
             let compared = homes.iter().filter(|home| filling.done.contains(home)).count();
@@ -437,11 +438,15 @@ impl Disk<'_> {
             let w = usize::from(w).clamp(1, majority(count));
             let needed = (count - w + 1).min(homes.len().saturating_sub(1));
             let compared = compared + usize::from(self.is_planted(Planted::RefillEndsEarly));
+            depends_on_fellows |= self.depends_on_fellows(&homes, needed);
             !homes.contains(&self.me()) || compared >= needed && !self.lacks_sound_home(partition, n.into())
         };
         if self.sources_to_fill_from().is_empty()
             && partitions.all(|partition| quorums.iter().all(|quorum| is_full(partition, *quorum)))
         {
+            if depends_on_fellows {
+                self.require_salvage_of_old_rows();
+            }
             self.end_filling();
         }
     }

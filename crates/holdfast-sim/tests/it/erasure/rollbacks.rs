@@ -1,6 +1,8 @@
 //! Several disks return from old copies at once (rule T7).
 
 use holdfast_core::config::MESSAGE_LIFE_MS;
+use holdfast_core::layout::LayoutChange;
+use holdfast_core::layout::LayoutEdit::Remove;
 use holdfast_core::node::Input;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::SYSTEM_BUCKET;
@@ -15,11 +17,12 @@ use holdfast_core::wire::request::{Answer, Put, PutValue, Request, WriteChunk};
 use holdfast_store::MemoryStore;
 
 use super::one_chunk::{body, chunk, coded, commit, happens, is_read, write};
+use crate::members::edits;
 use crate::one_key::{
     four_nodes, four_nodes_with_bucket, must_put, place, put_without, read, register_bucket, stored, value,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, key, must_hold, settings};
+use crate::small_cluster::{SmallCluster, key, must_hold, node_at, settings};
 
 /// Three message lives, and time to compare.
 const REFILL_MS: u64 = 3 * MESSAGE_LIFE_MS + 60_000;
@@ -307,6 +310,29 @@ fn old_rows_need_a_salvage_only_if_they_are_older_than_a_giving_up() {
         roll_back(&mut cluster, snapshots);
         assert_eq!(cluster.nodes[d].0.trust(), Trust::Sound);
         assert_eq!(cluster.notices.contains(&Notice::OldRowsNeedSalvage), is_older);
+    }
+}
+
+/// Only giving up a refill was recorded, although the removed member may have had the other copy of a write.
+#[test]
+fn old_rows_need_a_salvage_if_they_are_older_than_a_removal_that_gave_up() {
+    for gives_up in [false, true] {
+        let (mut cluster, [a, b, c, _]) = four_nodes_with_bucket(None);
+        cluster.isolate(b);
+        cluster.pass_ms(30_000);
+        let change = LayoutChange {
+            gives_up,
+            ..edits(&[Remove(node_at(b))])
+        };
+        cluster.change(c, change).expect("chosen");
+        cluster.pass_ms(120_000);
+        assert!(!cluster.nodes[a].0.layout().gives_up());
+        cluster.nodes[a].1.set_rows_aside(KeptData::of_old_copy(None));
+        cluster.restart_as(a, true);
+        cluster.loses_comparisons = false;
+        cluster.pass_ms(REFILL_MS);
+        assert_eq!(cluster.nodes[a].0.trust(), Trust::Sound);
+        assert_eq!(cluster.notices.contains(&Notice::OldRowsNeedSalvage), gives_up);
     }
 }
 
