@@ -101,6 +101,22 @@ def test_only_a_restart_or_a_lasting_absence_hides_a_restored_majority():
     assert not can_expose(restored, [a, b], [a, b, a, b, c])
 
 
+def test_a_record_that_a_former_home_has_dropped_is_no_copy(tmp_path):
+    """After `copies 1` the dropped bytes passed for an intact record, so wiping the only home seemed to destroy nothing."""
+    written, journal, judge = Ledger(), tmp_path / "store/rows/0.jnl", evidence.Evidence()
+    written.note(KEPT, Write("new", traces={b"trace"}))
+    journal.parent.mkdir(parents=True)
+    judge.trusts_removals = True
+
+    def removal(keyspace):
+        return struct.pack("<BBBQHII", 2, 1, 0, keyspace, 20, 0, 0) + b"p" * 12 + b"kept-1\0\0"
+
+    for items, kept in [(b"trace" + removal(2), set()), (b"trace" + removal(3), {KEPT}), (removal(2) + b"trace", {KEPT})]:
+        journal.write_bytes(items + files.BATCH_TRAILER)
+        assert judge.with_record(written, [tmp_path]) == kept
+        assert evidence.Evidence().with_record(written, [tmp_path]) == {KEPT}
+
+
 def test_a_false_status_is_seen(ledger):
     for is_green, seen in ((True, RIGHT), (False, RIGHT | {KEPT: BROKEN})):
         oracle.check_status(is_green, ledger, seen)
