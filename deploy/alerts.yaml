@@ -198,7 +198,7 @@ groups:
         expr: max by (job) (holdfast_health_finding{kind="unsalvaged"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "a refill has missed data, and old records may hold the last copies of writes"
+          summary: "a refill may have missed data, and old records may hold the last copies of writes"
           do: "run the `holdfast salvage` that `holdfast cluster status` names, and erase nothing before that"
       - alert: HoldfastCodingMismatch
         expr: max by (job) (holdfast_health_finding{kind="coding_mismatch"}) == 1

@@ -39,6 +39,10 @@ STORIES = [
     pytest.param("three-nodes 2138: rot-body a c; rot-record b; drain a c", marks=SOAK),
     # The advice was to wait, and then to restore objects, although a salvage mends the damaged blocks of the registry.
     pytest.param("three-nodes 2300: rot-record a b c; drain a b", marks=SOAK),
+    # A legal hold followed the gap in the journal, and its record's old time ended the span of lost writes too early.
+    pytest.param("one-node 7128: rot-body a; flip-journal a; zero-journal a", marks=SOAK),
+    # The advice was to restore two deleted objects, whose rotten chunks were not collected yet.
+    pytest.param("three-nodes 7151: rot-piece a c; lose b; interrupt 1 1743", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.
     "one-node 3: zero-journal a; interrupt 1 30",
 ]

@@ -5,6 +5,9 @@
 //! each repair holds a body (promise P8). A failed repair is not repeated for a while. Otherwise
 //! nodes whose copies are all damaged would ask each other without end.
 //!
+//! The chunks of a deleted or replaced object stay for an hour (rule D10). So a repair that finds no intact copy asks the
+//! homes of the key whether anything names the chunk. If not, nothing is lost, and the piece counts as no damage.
+//!
 //! **Weak.** A chunk whose index entry is damaged, too, is not repaired, because nobody knows what
 //! it was.
 
@@ -16,10 +19,11 @@ use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::placement::chunk_partition;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::parts::Parts;
-use crate::replica::step::Step;
+use crate::replica::step::{About, Step};
 use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Piece, PieceId, PieceRange};
 use crate::types::event::ClusterEvent;
+use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{ChunkId, NodeId};
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
@@ -122,6 +126,8 @@ pub(crate) struct ChunkRepairOp {
     id: OpId,
     header: ChunkHeader,
     piece: Piece,
+    /// Once no member has an intact copy: the homes of the key that have not yet denied that they name the chunk.
+    awaited: Option<Vec<NodeId>>,
 }
 
 impl ChunkRepairOp {
@@ -221,7 +227,37 @@ impl ChunkRepairOp {
     fn spawn_for(step: &mut AntiEntropyStep<'_>, header: ChunkHeader, piece: Piece) {
         step.anti_entropy.repair.chunk_repair_begun(header.id);
         let id = step.new_op();
-        step.spawned.push(Box::new(Self { id, header, piece }));
+        step.spawned.push(Box::new(Self {
+            id,
+            header,
+            piece,
+            awaited: None,
+        }));
+    }
+
+    fn ask_for_names(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        let Some(place) = step.buckets().place_of(&self.header.owner) else {
+            // The registry may have lost the bucket, whose objects a salvage can bring back.
+            return self.finish(step, MakeOutcome::Short);
+        };
+        let homes = Vec::from_iter(
+            step.layout()
+                .homes(place.partition, step.buckets().copies_of(place.bucket)),
+        );
+        for home in &homes {
+            let ask = GcRequest::Named(Vec::from([(place.clone(), self.header.id.part)]));
+            step.send(*home, Message::GcRequest { op: self.id, ask }, About::default());
+        }
+        self.awaited = Some(homes);
+        Progress::Until(step.now().after_ms(ASK_AGAIN_MS))
+    }
+
+    fn finish_unneeded(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        let id = WantedPiece::of(&self.header, self.piece).id;
+        step.chunks_mut().pieces_mut().note_need(id, false);
+        step.anti_entropy.chunk_repairs.end(id.chunk, false);
+        step.anti_entropy.repair.chunk_repair_dropped(id.chunk);
+        Progress::Done
     }
 
     fn finish(&self, step: &mut AntiEntropyStep<'_>, outcome: MakeOutcome) -> Progress {
@@ -235,6 +271,7 @@ impl ChunkRepairOp {
         let is_repaired = matches!(outcome, MakeOutcome::Confirmed(_) | MakeOutcome::Unconfirmed);
         // A retry may soon succeed if a source was down or busy, or if this disk or another had an I/O error.
         let id = WantedPiece::of(header, self.piece).id;
+        step.chunks_mut().pieces_mut().note_need(id, true);
         if matches!(
             outcome,
             MakeOutcome::Refused(Refusal::Overloaded | Refusal::Absent | Refusal::Io)
@@ -269,17 +306,32 @@ impl Operation<AntiEntropyLayer> for ChunkRepairOp {
         self.timer(step)
     }
 
-    fn reply(&mut self, step: &mut AntiEntropyStep<'_>, _: NodeId, message: Message) -> Progress {
-        if let Message::PieceReply { reply, .. } = message
-            && let PieceReply::Made(_, outcome) = *reply
-            && outcome != MakeOutcome::Pending
-        {
-            return self.finish(step, outcome);
+    fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
+        match (message, &mut self.awaited) {
+            (Message::PieceReply { reply, .. }, None) => match *reply {
+                PieceReply::Made(_, MakeOutcome::Short) => return self.ask_for_names(step),
+                PieceReply::Made(_, outcome) if outcome != MakeOutcome::Pending => return self.finish(step, outcome),
+                _ => {}
+            },
+            (Message::GcReply { result, .. }, Some(awaited)) => {
+                if !matches!(result, Ok(GcReply::Named(parts)) if parts.is_empty()) {
+                    return self.finish(step, MakeOutcome::Short);
+                }
+                awaited.retain(|home| *home != from);
+                if awaited.is_empty() {
+                    return self.finish_unneeded(step);
+                }
+            }
+            _ => {}
         }
         Progress::Until(step.now().after_ms(ASK_AGAIN_MS))
     }
 
     fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        if self.awaited.is_some() {
+            // A silent home may name the chunk.
+            return self.finish(step, MakeOutcome::Short);
+        }
         let wanted = WantedPiece::of(&self.header, self.piece);
         step.ask_about_piece(step.me(), self.id, PieceRequest::Remake(wanted));
         Progress::Until(step.now().after_ms(ASK_AGAIN_MS))

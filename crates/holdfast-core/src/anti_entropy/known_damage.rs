@@ -143,7 +143,7 @@ impl AntiEntropyStep<'_> {
         let is_found = is_lasting
             || !self.anti_entropy.damage.keys.is_empty()
             || self.fingerprints().damaged_ranges_count() > 0
-            || self.chunks().pieces().damaged_pieces().next().is_some()
+            || self.chunks().pieces().has_damage()
             || self.acceptor().has_known_damage()
             || self.anti_entropy.has_unreadable_chunks(self.layout());
         let is_scrubbing_registers = self.acceptor().is_scrubbing();

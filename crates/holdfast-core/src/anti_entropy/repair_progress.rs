@@ -220,6 +220,11 @@ impl RepairProgress {
         }
     }
 
+    /// Stops waiting for the repair of a chunk that no object needs.
+    pub(crate) fn chunk_repair_dropped(&mut self, chunk: ChunkId) {
+        self.repairing_chunks.remove(&chunk);
+    }
+
     pub(crate) fn chunk_repair_failed(&mut self, header: &ChunkHeader) {
         let remembered = self.failed_chunks.len() + self.retried_chunks.len();
         if self.retried_chunks.contains(&header.id) || remembered >= FAILED_MAX {

@@ -60,7 +60,7 @@ pub use crate::replica::disk::refill::{RefillStatus, RefillWaits, rows_after_rol
 pub use crate::replica::hints::index::Owed;
 pub use crate::replica::layouts::{HandoverStage, stored_layout};
 pub use crate::replica::old_records::OldRecords;
-pub use crate::replica::reconcile::{Reconciled, is_condemned, is_unstarted, reconcile, written_ms};
+pub use crate::replica::reconcile::{Reconciled, is_condemned, is_unstarted, put_ms, reconcile, written_ms};
 pub use crate::replica::rows::counts::count_orphans;
 pub use crate::replica::rows::size_sample::SizeSample;
 pub use crate::replica::rows::versions::rebuild::check_version_index;
@@ -93,7 +93,8 @@ pub enum Input {
     GiveUpRefill,
     /// An operator accepts that giving up this node's refill leaves no bucket and no access key (rule U4).
     AcceptEmptyRegistry,
-    /// Whether rows that this node has set aside wait for a salvage, from now on (rule U3).
+    /// Whether rows that this node has set aside wait for a salvage, from now on (rule U3). It also answers
+    /// [`crate::wire::effect::Notice::OldRowsNeedSalvage`].
     UnsalvagedRows(bool),
     /// The result of an [`Effect::ReadOldRecords`]. `None`: the disk has failed.
     OldRecords(Option<Box<OldRecords>>),

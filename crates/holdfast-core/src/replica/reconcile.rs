@@ -18,6 +18,7 @@ use crate::replica::rows::held::Held;
 use crate::replica::rows::versions::rebuild::corrections;
 use crate::replica::scan_skipping_corruption::END;
 use crate::trusted_time::EXPIRY_PAUSE_SETTING;
+use crate::types::content::{Revision, SiblingKind};
 use crate::types::ids::{BucketId, ObjectKey, Partition, SYSTEM_BUCKET, Tick};
 use crate::types::old_copy::{LAST_COPY_KEY, ROLLED_BACK_KEY};
 use crate::types::paxos::{AcceptorState, round_tick};
@@ -45,6 +46,21 @@ pub struct Reconciled {
 #[must_use]
 pub fn written_ms(row: &[u8]) -> Option<u64> {
     decode_row(row).ok().map(|(_, record)| record.tick_max().millis())
+}
+
+/// Like [`written_ms`], but only for a row that a put has written. Any other write may store a record under an earlier
+/// time, as a change of its tags or its lock does, so it does not prove that the writes before it are older.
+#[must_use]
+pub fn put_ms(row: &[u8]) -> Option<u64> {
+    let (_, record) = decode_row(row).ok()?;
+    let newest = record
+        .siblings()
+        .iter()
+        .find(|sibling| sibling.dot.tick == record.tick_max())?;
+    let is_put = newest.content.kind == SiblingKind::Value
+        && newest.content.revision == Revision::default()
+        && !newest.dot.is_imported();
+    is_put.then(|| newest.dot.tick.millis())
 }
 
 /// Whether no node has started on these rows since they were reconciled.

@@ -17,6 +17,10 @@ pub const LAST_COPY_KEY: &[u8] = b"last-copy";
 /// The key of a [`Space::Meta`] row that has, during a refill, the creation time of the rows that were set aside.
 pub(crate) const OLD_ROWS_BORN_KEY: &[u8] = b"old-rows-born";
 
+/// The key of an empty [`Space::Meta`] row that exists from the decision that set-aside rows need a salvage until the
+/// runtime has marked them, so that a crash between the two loses no mark (rule U3).
+pub(crate) const MARK_DUE_KEY: &[u8] = b"old-rows-mark-due";
+
 /// Each giving up leaves a setting with this prefix and its time in Unix milliseconds (rule U3). Backups skip the prefix
 /// `replaced/`, and gateways cannot write under it.
 pub(crate) const GIVEN_UP_PREFIX: &str = "replaced/given-up/";

@@ -84,20 +84,8 @@ impl Inner {
         }
     }
 
-    /// Marks as unsalvaged the old copies that the running refill was to replace.
     pub(super) fn mark_old_copies(&self) {
-        let inner = self.itself.clone();
-        self.runtime.spawn_blocking(move || {
-            let Some(inner) = inner.upgrade() else { return };
-            if let Err(cause) = mark_since_last_refill(&inner.data.join("store")) {
-                error!(
-                    %cause,
-                    "the old records may hold the last copies of some writes, and cannot be marked. Run `holdfast \
-                     salvage` on `store/old-copy-N` now"
-                );
-            }
-            inner.check_set_aside_rows();
-        });
+        self.runtime.spawn(mark_old_copies(self.itself.clone()));
     }
 
     pub(super) fn read_old_records(&self, cursor: OldRecordsCursor) {
@@ -117,6 +105,28 @@ impl Inner {
             }
             inner.feed(Input::OldRecords(page.ok().map(Box::new)));
         });
+    }
+}
+
+/// Marks as unsalvaged the old copies that the refill was to replace, and retries until that succeeds.
+async fn mark_old_copies(inner: Weak<Inner>) {
+    let mut is_logged = false;
+    while let Some(inner) = inner.upgrade() {
+        let marked = tokio::task::spawn_blocking(move || {
+            mark_since_last_refill(&inner.data.join("store"))?;
+            inner.check_set_aside_rows();
+            inner.feed(Input::UnsalvagedRows(inner.has_unsalvaged_rows()));
+            io::Result::Ok(())
+        });
+        let Ok(Err(cause)) = marked.await else { return };
+        if !std::mem::replace(&mut is_logged, true) {
+            error!(
+                %cause,
+                "the old records may hold the last copies of some writes, and cannot be marked. Run `holdfast salvage` \
+                 on `store/old-copy-N` now"
+            );
+        }
+        tokio::time::sleep(MARK_POLL_INTERVAL).await;
     }
 }
 

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::types::advice::StepKind;
+use holdfast_client::types::advice::Advice;
 use holdfast_node::cluster::MasterKeyPlace;
 use holdfast_objects::encryption::key_report::{MasterKeyReport, MasterKeyState};
 use holdfast_objects::encryption::vault::VaultFault;
 use holdfast_objects::server::conditions::RaisedCondition;
 
 use super::key_advice::KeyCustody;
-use super::{ClusterHealth, FindingKind, HealthDiagnosis, HealthFinding};
+use super::{ClusterHealth, FindingKind, HealthDiagnosis, HealthFinding, HealthSummary};
 use crate::wording::{duration_text, join_names};
 
 const REQUESTS_FAIL: &str = "Reads and writes of encrypted objects fail there.";
@@ -25,7 +25,7 @@ pub(super) struct KeyHolder<'a> {
 }
 
 const STOP_LOSES_KEY: &str =
-    "Stop no server until Vault works again: its memory may hold the last copy of the master key.";
+    "Stop no server until the problem with the master key is solved: its memory may hold the last copy of that key.";
 
 impl KeyHolder<'_> {
     fn has_key(&self) -> bool {
@@ -64,18 +64,31 @@ impl ClusterHealth<'_> {
         )
     }
 
-    /// Warns of the advice to stop a node for another problem while it could not get its master key back (rule U7).
-    pub(super) fn with_key_kept(&self, mut found: HealthDiagnosis) -> HealthDiagnosis {
-        let is_at_risk = |holder: &KeyHolder<'_>| holder.has_key() && holder.vault_fault().is_some();
-        if self.key_holders().iter().any(is_at_risk) {
-            let others = found.others.iter_mut().map(|other| &mut other.advice);
-            for advice in others.chain([&mut found.advice]) {
-                if advice.steps().any(|step| step.kind == StepKind::Stop) {
-                    *advice = std::mem::take(advice).caution(STOP_LOSES_KEY);
-                }
-            }
+    /// Warns against a stop in the advice on every other problem, while a node could not get its master key back (rule
+    /// U7). Many steps imply a restart without naming it, so the warning does not depend on the steps.
+    pub(super) fn warn_against_stops(&self, summary: &mut HealthSummary) {
+        let is_at_risk = |holder: &KeyHolder<'_>| {
+            holder.has_key() && holder.vault_fault().is_some() || holder.key.state == MasterKeyState::FileChanged
+        };
+        if !self.key_holders().iter().any(is_at_risk) {
+            return;
         }
-        found
+        let about_key = Vec::from_iter(self.master_key_findings().into_iter().map(|one| one.advice));
+        let warn = |advice: &mut Advice| {
+            if !about_key.contains(advice) && !advice.ways.is_empty() {
+                *advice = std::mem::take(advice).caution(STOP_LOSES_KEY);
+            }
+        };
+        summary.findings.iter_mut().for_each(|one| warn(&mut one.advice));
+        summary.idle_disks.iter_mut().for_each(|idle| warn(&mut idle.advice));
+        if let Some(found) = &mut summary.diagnosis {
+            found.others.iter_mut().for_each(|one| warn(&mut one.advice));
+            found
+                .advice_in_recovery
+                .iter_mut()
+                .chain([&mut found.advice])
+                .for_each(warn);
+        }
     }
 
     /// Makes a refusal of Vault the problem while a node counts down to forgetting the key, because every other

@@ -305,13 +305,11 @@ impl ClusterHealth<'_> {
         };
         let summary = HealthSummary::new(findings, nodes);
         let diagnosis = self.diagnose(&summary.findings, &idle_disks);
-        HealthSummary {
+        let mut summary = HealthSummary {
             protection: Some(self.protection().clone()),
             losses: self.losses(),
             shared_drives: self.shared_drives(),
-            diagnosis: diagnosis
-                .map(|found| self.with_countdown_first(self.with_witness(found, &summary.findings)))
-                .map(|found| self.with_key_kept(found)),
+            diagnosis: diagnosis.map(|found| self.with_countdown_first(self.with_witness(found, &summary.findings))),
             witness: self.witness_figures(),
             members: members.iter().map(|member| (member.id, health(member))).collect(),
             idle_disks,
@@ -320,7 +318,9 @@ impl ClusterHealth<'_> {
             backup_text: self.backup_text(),
             member_tips: self.member_tips(),
             ..summary
-        }
+        };
+        self.warn_against_stops(&mut summary);
+        summary
     }
 
     fn nodes_text(&self, findings: &[HealthFinding], idle: &[IdleDiskHealth]) -> NodesText {

@@ -59,7 +59,7 @@ pub(crate) struct MemberReport {
     /// The directory of the member's set-aside rows, while it is rolled back or they are unsalvaged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) old_copy: Option<String>,
-    /// Whether the member's refill has missed data, and its set-aside rows wait for a salvage (rule U3).
+    /// Whether the member's refill may have missed data, and its set-aside rows wait for a salvage (rule U3).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unsalvaged: bool,
     /// The id of a peer that must still compare its chunks with this member to end the refill (rule E8).

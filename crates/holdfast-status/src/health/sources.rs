@@ -55,7 +55,7 @@ impl ClusterHealth<'_> {
         (!members.is_empty()).then(|| HealthFinding {
             kind: FindingKind::Unsalvaged,
             text: format!(
-                "A refill has missed data, and the old records of {} are not salvaged yet.",
+                "A refill may have missed data, and the old records of {} are not salvaged yet.",
                 self.places(members.iter().copied())
             ),
             advice: Advice::first(steps.chain(self.old_copy_salvages(&members))).caution(KEEP_OLD_COPIES),

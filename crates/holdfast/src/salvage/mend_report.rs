@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use holdfast_core::node::{Reconciled, is_unstarted, written_ms};
+use holdfast_core::node::{Reconciled, is_unstarted, put_ms, written_ms};
 use holdfast_core::registry::Registry;
 use holdfast_core::salvage::{Inventory, LostBucket, OldRows, is_hidden_bucket, registry_of};
 use holdfast_core::trusted_time::EXPIRY_PAUSE_SETTING;
@@ -108,7 +108,7 @@ impl MendReport {
         };
         let unreadable = [&found.without_body, &mended.cut_off].into_iter();
         let settings = reconciled.lost_entries.union(&reconciled.without_record);
-        let lost_periods = Period::all_of(&mended.damage);
+        let lost_periods = Period::all_of(&mended.damage, task.has_peers);
         let file = |damage: &Damage| DamagedFile {
             path: damage.path.display().to_string(),
             what: damage.what.clone(),
@@ -211,22 +211,24 @@ impl BucketLoss {
 }
 
 impl Period {
-    /// The periods whose writes this damage to journals has destroyed.
-    pub(super) fn all_of(damage: &[Damage]) -> Vec<Self> {
-        let mut periods = Vec::from_iter(damage.iter().filter_map(|damage| Period::of(&damage.loss)));
+    /// The periods whose writes this damage to journals has destroyed. With peers they have no end, because the next put
+    /// in the journal may be an older one that a repair has stored.
+    pub(super) fn all_of(damage: &[Damage], has_peers: bool) -> Vec<Self> {
+        let mut periods = Vec::from_iter(damage.iter().filter_map(|damage| Period::of(&damage.loss, has_peers)));
         periods.dedup();
         periods
     }
 
-    fn of(loss: &RowLoss) -> Option<Self> {
+    fn of(loss: &RowLoss, has_peers: bool) -> Option<Self> {
         let RowLoss::Writes { before, after } = loss else {
             return None;
         };
-        let time_ms = |row: &Option<_>| row.as_deref().and_then(written_ms);
-        let from_ms = time_ms(before).map(|ms| ms.saturating_sub(TICKS_AHEAD_MS));
-        // Drops an end of the loss period that precedes its start: a tag or lock change rewrites a record with its old
-        // time.
-        let to_ms = time_ms(after).filter(|ms| Some(*ms) >= from_ms);
+        let from_ms = (before.as_deref().and_then(written_ms)).map(|ms| ms.saturating_sub(TICKS_AHEAD_MS));
+        // Drops an end that precedes the start, because a salvage stores a put under its old time.
+        let to_ms = after
+            .as_deref()
+            .and_then(put_ms)
+            .filter(|ms| !has_peers && Some(*ms) >= from_ms);
         Some(Self {
             from: from_ms.map(iso_date),
             to: to_ms.map(iso_date),

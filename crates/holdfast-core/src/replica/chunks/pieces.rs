@@ -51,6 +51,8 @@ pub(crate) struct PieceWork {
     doubted: BTreeSet<(ChunkId, Piece)>,
     /// The damaged pieces of which a repair has found a block that no member can supply (rule U2).
     beyond_repair: BTreeSet<(ChunkId, Piece)>,
+    /// The pieces beyond repair whose chunk no object or upload named at their last repair. They count as no damage.
+    unneeded: BTreeSet<(ChunkId, Piece)>,
     unmade: BTreeSet<(ChunkId, Piece)>,
     short: BTreeSet<ChunkId>,
 }
@@ -71,7 +73,11 @@ impl PieceWork {
     pub(crate) fn stats(&self) -> PieceStats {
         PieceStats {
             strays: self.strays.count,
-            missing: self.damaged.union(&self.unmade).count() as u64,
+            missing: (self
+                .damaged
+                .union(&self.unmade)
+                .filter(|piece| !self.unneeded.contains(piece)))
+            .count() as u64,
             still_short: self.short.len() as u64,
             ..self.stats
         }
@@ -102,6 +108,21 @@ impl PieceWork {
 
     pub(crate) fn damaged_pieces(&self) -> impl Iterator<Item = (ChunkId, Piece)> + '_ {
         self.damaged.iter().copied()
+    }
+
+    /// Whether a piece is damaged that an object may need (rule R5).
+    pub(crate) fn has_damage(&self) -> bool {
+        !self.damaged.is_subset(&self.unneeded)
+    }
+
+    /// Records what the homes of a key have said of a piece that could not be repaired. It stays unconfirmed (rule E6).
+    pub(crate) fn note_need(&mut self, id: PieceId, is_needed: bool) {
+        if is_needed {
+            self.unneeded.remove(&(id.chunk, id.piece));
+        } else if self.is_damaged(id) {
+            remember(&mut self.unneeded, id);
+            self.forget_shortage(id.chunk);
+        }
     }
 
     /// Remembers that a piece is damaged. Returns false if another damaged piece was forgotten to make room.
@@ -160,6 +181,7 @@ impl PieceWork {
             &mut self.damaged,
             &mut self.doubted,
             &mut self.beyond_repair,
+            &mut self.unneeded,
             &mut self.unmade,
         ] {
             let of_chunk = set.range((chunk, Piece::Copy)..).take_while(|(of, _)| *of == chunk);

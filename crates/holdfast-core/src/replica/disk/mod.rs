@@ -31,7 +31,7 @@ use crate::replica::disk::clock::{BoundNotDurable, Clock, was_ahead};
 use crate::replica::disk::deleted_runs::DeletedRuns;
 use crate::replica::disk::identity::{DataState, Identity, read_tick_bound, write_tick_bound};
 use crate::replica::disk::peer_history::PeerHistory;
-use crate::replica::disk::refill::{RefillState, RefillStatus};
+use crate::replica::disk::refill::{OldRowsMark, RefillState, RefillStatus};
 use crate::replica::disk::sync_queue::{SyncQueue, SyncWaiter};
 use crate::replica::disk::trust::DiskTrust;
 use crate::replica::fingerprints::Fingerprints;
@@ -50,6 +50,7 @@ pub(crate) struct DiskState {
     refill: RefillState,
     /// Whether rows that this disk has set aside wait for a salvage. The runtime knows that, also after a restart.
     has_unsalvaged_rows: bool,
+    mark: OldRowsMark,
     /// Whether this run has noticed that the present layout gives data up.
     has_seen_giving_up: bool,
     /// The homes of the old layout whose rows and acceptor states this node has copied since the layout changed.
@@ -106,6 +107,7 @@ impl DiskState {
             trust: DiskTrust::new(announcement, is_alone, identity.disk),
             refill,
             has_unsalvaged_rows: false,
+            mark: OldRowsMark::read(storage),
             has_seen_giving_up: false,
             filled_from: BTreeSet::new(),
             peer_history: PeerHistory::read(storage)?,

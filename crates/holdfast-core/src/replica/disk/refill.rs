@@ -21,7 +21,9 @@ use crate::replica::step::Step;
 use crate::types::bucket::{BucketState, Copies};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::member::facts::Trust;
-use crate::types::old_copy::{GIVEN_UP_PREFIX, LAST_COPY_KEY, OLD_ROWS_BORN_KEY, OldRecordsCursor, ROLLED_BACK_KEY};
+use crate::types::old_copy::{
+    GIVEN_UP_PREFIX, LAST_COPY_KEY, MARK_DUE_KEY, OLD_ROWS_BORN_KEY, OldRecordsCursor, ROLLED_BACK_KEY,
+};
 use crate::types::place::Place;
 use crate::types::storage::{Batch, Space, Storage};
 use crate::wire::effect::{Effect, Notice};
@@ -57,6 +59,24 @@ enum GivingUp {
     /// The giving up is being recorded, and any old records merged, under this layout. A new layout has other homes,
     /// so it restarts the merge.
     TakingOldRecords(LayoutStamp),
+}
+
+/// How far the runtime is with marking set-aside rows as unsalvaged. That may outlast the refill.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OldRowsMark {
+    None,
+    Requested,
+    /// An earlier process has requested the mark, and has ended without an answer.
+    Interrupted,
+}
+
+impl OldRowsMark {
+    pub(super) fn read(storage: &dyn Storage) -> Self {
+        match storage.get(Space::Meta, MARK_DUE_KEY) {
+            Ok(Some(_)) => Self::Interrupted,
+            _ => Self::None,
+        }
+    }
 }
 
 #[derive(Default, Debug)]
@@ -139,13 +159,27 @@ impl Disk<'_> {
         self.state.has_unsalvaged_rows
     }
 
-    pub(crate) const fn note_unsalvaged_rows(&mut self, exist: bool) {
+    pub(crate) fn note_unsalvaged_rows(&mut self, exist: bool) {
         self.state.has_unsalvaged_rows = exist;
+        if self.state.mark == OldRowsMark::Requested {
+            self.state.mark = OldRowsMark::None;
+            let mut batch = Batch::default();
+            batch.remove(Space::Meta, MARK_DUE_KEY.to_vec());
+            self.write_changes(batch);
+        }
+    }
+
+    fn request_mark(&mut self) {
+        self.state.mark = OldRowsMark::Requested;
+        self.emit(Effect::Notice(Notice::OldRowsNeedSalvage));
     }
 
     /// Checks whether this disk's refill has run out of sources. Returns true if it must now be given up, because an
     /// operator has accepted the data loss.
     pub(crate) fn judge_refill(&mut self) -> bool {
+        if self.state.mark == OldRowsMark::Interrupted {
+            self.request_mark();
+        }
         if !self.state.trust.is_filling() {
             return false;
         }
@@ -196,7 +230,10 @@ impl Disk<'_> {
     /// Notes that the refill does not replace the rows that this disk has set aside, if there are any (rule U3).
     pub(in crate::replica) fn require_salvage_of_old_rows(&mut self) {
         if self.state.refill.old_rows_born_ms.take().is_some() {
-            self.emit(Effect::Notice(Notice::OldRowsNeedSalvage));
+            let mut batch = Batch::default();
+            batch.put(Space::Meta, MARK_DUE_KEY.to_vec(), Bytes::new());
+            self.write_changes(batch);
+            self.request_mark();
         }
     }
 

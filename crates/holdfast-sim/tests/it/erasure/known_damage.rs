@@ -224,6 +224,29 @@ fn a_change_ends_although_every_copy_of_a_chunk_is_damaged() {
     wait_for_layout(&mut cluster, a, is_at_rest);
 }
 
+/// The chunks of a deleted object stay for an hour. For that long, the status advised restoring the object from a backup.
+#[test]
+fn a_chunk_without_an_intact_copy_counts_until_its_object_is_deleted() {
+    let (mut cluster, [a, b, c]) = copied::<3>(None);
+    write(&mut cluster, a);
+    commit(&mut cluster, a);
+    [a, b, c].into_iter().for_each(|at| rot(&mut cluster, at));
+    let unhealed_count = |cluster: &mut SmallCluster| {
+        cluster.repair(a);
+        cluster.pass_ms(MINUTE_MS);
+        cluster.nodes[a].0.repair_report().unhealed
+    };
+    assert!(unhealed_count(&mut cluster) == 1 && is_damaged(&cluster, a));
+    let deletion = Put {
+        value: PutValue::Deletion,
+        ..value("")
+    };
+    must_put(&mut cluster, 2, b, deletion);
+    assert_eq!(unhealed_count(&mut cluster), 0);
+    assert!(!is_damaged(&cluster, a) && cluster.nodes[a].0.piece_stats().missing == 0);
+    assert_eq!(pieces(&cluster, a), [Piece::Copy], "only the collector deletes it");
+}
+
 /// A fragment on a bad sector was never repaired. The status said "Can lose 2 disks", but its chunk could lose only one.
 #[test]
 fn a_piece_with_an_io_error_counts_as_damaged_until_it_is_written_again() {
@@ -309,6 +332,7 @@ fn a_scrub_that_is_due_follows_the_start_once() {
 fn a_single_node_keeps_reporting_what_its_scrub_cannot_repair() {
     let (mut cluster, [a]) = copied::<1>(None);
     write(&mut cluster, a);
+    commit(&mut cluster, a);
     rot(&mut cluster, a);
     mark(&mut cluster, a, SCRUB_DUE_KEY);
     for _ in 0..2 {

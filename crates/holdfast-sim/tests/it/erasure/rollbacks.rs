@@ -313,6 +313,27 @@ fn old_rows_need_a_salvage_only_if_they_are_older_than_a_giving_up() {
     }
 }
 
+/// The refill ended before the runtime had marked the old rows, so a crash between the two left them unnamed.
+#[test]
+fn a_restart_repeats_the_request_for_a_mark_until_it_is_answered() {
+    let (mut cluster, [a, b, c, d]) = four_nodes_with_bucket(None);
+    let snapshots = take_snapshots(&mut cluster, &[a, b, c]);
+    roll_back(&mut cluster, snapshots);
+    give_up(&mut cluster, &[a, b, c]);
+    let snapshots = take_snapshots(&mut cluster, &[d]);
+    roll_back(&mut cluster, snapshots);
+    for at in [a, b, c] {
+        cluster.feed(at, Input::UnsalvagedRows(true));
+    }
+    for is_repeated in [true, false] {
+        cluster.notices.clear();
+        cluster.restart(d);
+        cluster.pass_ms(10_000);
+        assert_eq!(cluster.notices.contains(&Notice::OldRowsNeedSalvage), is_repeated);
+        cluster.feed(d, Input::UnsalvagedRows(true));
+    }
+}
+
 /// Only giving up a refill was recorded, although the removed member may have had the other copy of a write.
 #[test]
 fn old_rows_need_a_salvage_if_they_are_older_than_a_removal_that_gave_up() {

@@ -186,5 +186,8 @@ fn advice_to_stop_a_node_warns_while_vault_fails() {
         let advice = story.diagnosis().advice;
         assert!(advice.steps().any(|step| step.kind == StepKind::Stop));
         assert_eq!(advice.caution.contains("master key"), fault.is_some());
+        let findings = story.judge().findings;
+        let loss = findings.iter().find(|one| one.kind == FindingKind::DataLoss).unwrap();
+        assert_eq!(loss.advice.caution.contains("master key"), fault.is_some());
     }
 }

@@ -384,7 +384,7 @@ impl SalvageReport {
         let stores = disks.iter().flat_map(SourceDisk::stores);
         let found = Vec::from_iter(stores.flat_map(|source| source.store.damage()));
         let damage = Vec::from_iter(found.iter().map(ToString::to_string));
-        let periods = Period::all_of(&found);
+        let periods = Period::all_of(&found, true);
         if !damage.is_empty() && !self.out.is_json() {
             note(format_args!("note: the old disks are damaged: {}", some_of(&damage)));
         }
