@@ -234,7 +234,7 @@ fn a_chunk_without_an_intact_copy_counts_until_its_object_is_deleted() {
     let unhealed_count = |cluster: &mut SmallCluster| {
         cluster.repair(a);
         cluster.pass_ms(MINUTE_MS);
-        cluster.nodes[a].0.repair_report().unhealed
+        cluster.nodes[a].0.repair().unhealed
     };
     assert!(unhealed_count(&mut cluster) == 1 && is_damaged(&cluster, a));
     let deletion = Put {
