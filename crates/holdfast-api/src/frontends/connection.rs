@@ -15,7 +15,7 @@ use super::rest_port::RestPort;
 use super::shared_socket::Rebalancer;
 use crate::http::client_io::{ClientIo, ClientSocket, PendingContinue, ResponseTracker};
 use crate::http::tls::Acceptor;
-use crate::http::{ApiLimits, ConnectionInfo, ShutdownSignal};
+use crate::http::{ApiLimits, ConnectionInfo, ShutdownSignal, spell_as_aws};
 use crate::s3::S3App;
 
 /// Most concurrent requests on an HTTP/2 connection. Browsers use about a hundred, but each can
@@ -142,7 +142,9 @@ async fn serve_s3(
             if let Some(rebalancer) = rebalancer {
                 rebalancer.end_keep_alive(version, &mut response);
             }
-            Ok::<Response<_>, io::Error>(info.stopping.end_keep_alive(version, response))
+            let mut response = info.stopping.end_keep_alive(version, response);
+            spell_as_aws(&mut response);
+            Ok::<Response<_>, io::Error>(response)
         }
     });
     let connection = hyper::server::conn::http1::Builder::new()

@@ -423,7 +423,7 @@ fn overload_response(protocol: &Protocol) -> String {
         ),
     };
     format!(
-        "HTTP/1.1 503 Slow Down\r\ncontent-type: {kind}\r\nretry-after: 1\r\nconnection: close\r\ncontent-length: \
+        "HTTP/1.1 503 Slow Down\r\nContent-Type: {kind}\r\nRetry-After: 1\r\nConnection: close\r\nContent-Length: \
          {}\r\n\r\n{body}",
         body.len()
     )

@@ -3,7 +3,7 @@
 //! It adds what hyper lacks:
 //!
 //! - It sends `100 Continue` for requests without a body. Without it, the aws cli waits a second.
-//! - It replaces hyper's bare 431 by one with an explanation.
+//! - It replaces hyper's bare 431 by one with an explanation, and capitalises the headers of its other refusals.
 //! - It reads the rest of a request before it closes. If a socket is closed with unread bytes, the
 //!   kernel resets the connection, and the client never sees the error response.
 //! - It detects HTTP/2 within a timeout. The detection in `hyper-util` waits for ever.
@@ -23,6 +23,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::server::TlsStream;
 
 use super::RequestInfo;
+use super::header_case::capitalise;
 use super::prometheus::count_if_timed_out;
 
 /// A permit for one connection, and for REST a second one from REST's own limit. Dropping releases both.
@@ -49,13 +50,12 @@ const SMALL_UNSENT_BYTES_MAX: u32 = 16 << 10;
 
 const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 
-/// Identifies hyper's own 431 for headers that exceed its buffer, by its status line and its empty body.
-/// Our own responses have a body.
-const BARE_TOO_LARGE: (&[u8], &[u8]) = (b"HTTP/1.1 431 ", b"content-length: 0\r\n");
+/// Identifies hyper's own refusal of a request that it cannot parse, by its status line and its empty body.
+const BARE_REFUSAL: (&[u8], &[u8]) = (b"HTTP/1.1 4", b"content-length: 0\r\n");
 
-/// The response that replaces hyper's bare 431.
+/// The response that replaces hyper's bare 431, for headers that exceed its buffer.
 const TOO_LARGE: &[u8] = b"HTTP/1.1 431 Request Header Fields Too Large\r\n\
-    content-type: application/xml\r\nconnection: close\r\ncontent-length: 197\r\n\r\n\
+    Content-Type: application/xml\r\nConnection: close\r\nContent-Length: 197\r\n\r\n\
     <?xml version=\"1.0\" encoding=\"UTF-8\"?><Error><Code>RequestHeaderSectionTooLarge</Code>\
     <Message>Your request header section exceeds the maximum allowed request header section size.</Message></Error>";
 
@@ -117,7 +117,7 @@ impl PendingContinue {
 }
 
 /// Tracks whether one of our responses is being sent. While it is, hyper's output must not be
-/// replaced: an object may contain the same bytes as hyper's 431.
+/// replaced: an object may contain the same bytes as hyper's refusal.
 #[derive(Clone, Default)]
 pub(crate) struct ResponseTracker(Arc<AtomicU8>);
 
@@ -165,7 +165,7 @@ pub(crate) struct ClientIo {
     pub(crate) speaks_http2: bool,
     continue_first: PendingContinue,
     responses: ResponseTracker,
-    pending: &'static [u8],
+    pending: Bytes,
     /// The connection's permit. Held until the socket is closed, because it uses a file descriptor
     /// until then.
     permit: Option<ConnectionPermit>,
@@ -185,7 +185,7 @@ impl ClientIo {
             speaks_http2: false,
             continue_first,
             responses,
-            pending: &[],
+            pending: Bytes::new(),
             permit: Some(permit),
         }
     }
@@ -213,31 +213,35 @@ impl ClientIo {
         }
     }
 
-    /// Whether hyper is writing its bare 431. If so, queues our own response instead.
+    /// Whether hyper is writing a bare refusal. If so, queues our own response instead.
     fn replaces(&mut self, bytes: &[u8]) -> bool {
         if self.speaks_http2 || !self.responses.is_none() {
             return false;
         }
-        let (beginning, mark) = BARE_TOO_LARGE;
+        let (beginning, mark) = BARE_REFUSAL;
         let bare = bytes.starts_with(beginning) && bytes.windows(mark.len()).any(|window| window == mark);
         if bare {
-            self.pending = TOO_LARGE;
+            self.pending = if bytes.starts_with(b"HTTP/1.1 431 ") {
+                Bytes::from_static(TOO_LARGE)
+            } else {
+                capitalise(bytes).into()
+            };
         }
         bare
     }
 
-    /// Writes our queued `100 Continue` or 431 before hyper's next bytes.
+    /// Writes our queued `100 Continue` or refusal before hyper's next bytes.
     fn poll_pending(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.continue_first.taken() {
-            self.pending = CONTINUE;
+            self.pending = Bytes::from_static(CONTINUE);
         }
         while !self.pending.is_empty() {
-            let pending = self.pending;
-            let written = std::task::ready!(self.inner()?.poll_write(cx, pending))?;
+            let pending = self.pending.clone();
+            let written = std::task::ready!(self.inner()?.poll_write(cx, &pending))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            self.pending = &pending[written..];
+            self.pending.advance(written);
         }
         Poll::Ready(Ok(()))
     }
@@ -376,6 +380,6 @@ mod tests {
     fn a_body_must_have_the_announced_length() {
         let text = std::str::from_utf8(TOO_LARGE).unwrap();
         let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        assert!(head.ends_with(&format!("content-length: {}", body.len())));
+        assert!(head.ends_with(&format!("Content-Length: {}", body.len())));
     }
 }

@@ -1,6 +1,6 @@
 //! The HTTP layer that all front ends share: settings, TLS, client sockets, request bodies and JSON
-//! documents, trusted proxies, fair shares, the access log, request metrics, help at the wrong port, and
-//! the steps of a shutdown.
+//! documents, trusted proxies, fair shares, the access log, request metrics, help at the wrong port, the
+//! spelling of headers, and the steps of a shutdown.
 
 mod access_log;
 pub(crate) mod client_io;
@@ -10,6 +10,7 @@ mod document;
 mod fair_shares;
 #[cfg(feature = "grpc")]
 mod grpc_status;
+mod header_case;
 mod hold;
 pub(crate) mod prometheus;
 mod proxy;
@@ -29,6 +30,7 @@ pub(crate) use document::{document, large_document};
 pub(crate) use fair_shares::{answer_costly, charged_bytes};
 #[cfg(feature = "grpc")]
 pub(crate) use grpc_status::status_in_trailers;
+pub(crate) use header_case::spell_as_aws;
 pub use hold::RequestHold;
 pub(crate) use prometheus::metrics_page;
 pub use proxy::TrustedProxies;

@@ -85,7 +85,11 @@ fn after_sigterm_readiness_fails_and_requests_are_served_until_a_second_signal()
         port + 10,
         HOUR_S,
     );
-    let is_closed = |connection: &TcpStream| ask(connection, "HEAD /").contains(&"connection: close".to_owned());
+    let is_closed = |connection: &TcpStream| {
+        ask(connection, "HEAD /")
+            .iter()
+            .any(|line| line.eq_ignore_ascii_case("connection: close"))
+    };
     for (name, mut service) in [("gateway", gateway), ("node", node)] {
         let kept = [&service.s3, &service.rest].map(|port| TcpStream::connect(port).expect("connects"));
         assert!(!kept.iter().any(is_closed), "{name}");

@@ -106,7 +106,7 @@ fn each_port_shows_the_way_to_the_other() {
     let browser = "accept: text/html,*/*";
     assert!(
         node.get(0, "/", browser)
-            .contains(&format!("location: {rest}/console/\r\n"))
+            .contains(&format!("Location: {rest}/console/\r\n"))
     );
     for (target, header, status) in [("/", "accept: */*", 403), ("/aaa/page.html", browser, 404)] {
         assert!(
@@ -117,7 +117,7 @@ fn each_port_shows_the_way_to_the_other() {
     node.start("server --rest-advertise https://console.example.org");
     assert!(
         node.get(0, "/", browser)
-            .contains("location: https://console.example.org/console/\r\n")
+            .contains("Location: https://console.example.org/console/\r\n")
     );
 }
 
