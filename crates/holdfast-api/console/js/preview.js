@@ -8,7 +8,7 @@ import { bytes } from "./format.js";
 /** Most text to show. */
 const TEXT_MAX = 64 << 10;
 
-const IMAGE = /^image\/(png|jpeg|gif|webp|avif|bmp|svg\+xml|x-icon)$/;
+const IMAGE = /^image\/(png|jpeg|gif|webp|avif|bmp|svg\+xml|x-icon|vnd\.microsoft\.icon)$/;
 const SOUND = /^audio\//;
 const MOVING = /^video\//;
 const TEXT = /^(text\/|application\/(json|xml|yaml|toml|javascript|x-sh|x-ndjson))/;

@@ -209,14 +209,15 @@ class Transfer {
     this.next += 1;
     // All parts are there if only the completion has failed.
     if (this.parts[number - 1]) return number === this.count && this.parts.filter(Boolean).length === this.count ? this.complete() : undefined;
-    const type = this.file.type || "application/octet-stream";
+    // Where the browser knows no type, the server guesses one from the key.
+    const typed = this.file.type ? { "Content-Type": this.file.type } : {};
     if (!this.inParts) {
-      await this.send(at(this.bucket, "objects", this.key), this.file, 1, { "Content-Type": type, ...this.condition });
+      await this.send(at(this.bucket, "objects", this.key), this.file, 1, { ...typed, ...this.condition });
       this.finish();
       return;
     }
     if (!this.upload) {
-      const told = await send("POST", at(this.bucket, "uploads", this.key), undefined, { headers: { "Content-Type": type } });
+      const told = await send("POST", at(this.bucket, "uploads", this.key), undefined, { headers: typed });
       this.upload = told.upload;
       work();
     }

@@ -19,7 +19,7 @@ use super::session::{Session, SessionProof, Sessions};
 /// The header that the console's scripts add to each request.
 pub(crate) const HEADER: &str = "holdfast-console";
 /// The minimum length of an origin secret. A shorter value of [`HEADER`] comes from a program.
-const SECRET_BYTES_MIN: usize = 32;
+pub(super) const SECRET_BYTES_MIN: usize = 32;
 /// Limits the cookies that we verify, because each costs a MAC. Browsers keep fewer for one site.
 const COOKIES_TRIED_MAX: usize = 256;
 const COOKIE_NAME: &str = "holdfast_session";

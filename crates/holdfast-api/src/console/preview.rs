@@ -59,7 +59,7 @@ fn with_path(uri: &Uri, path: String) -> Option<Uri> {
 }
 
 /// Content types that the console displays. They contain no code, or `sandbox` keeps it from running.
-const SHOWN: [&str; 21] = [
+const SHOWN: [&str; 22] = [
     "image/png",
     "image/jpeg",
     "image/gif",
@@ -68,6 +68,7 @@ const SHOWN: [&str; 21] = [
     "image/bmp",
     "image/svg+xml",
     "image/x-icon",
+    "image/vnd.microsoft.icon",
     "audio/mpeg",
     "audio/ogg",
     "audio/wav",

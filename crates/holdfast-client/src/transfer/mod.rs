@@ -207,30 +207,17 @@ impl TransferClient {
     }
 }
 
-/// Guesses a file's Content-Type from its extension. Covers the types that browsers need; the cluster has a default for
-/// all other files.
+/// Guesses a file's Content-Type from its extension. The cluster has a default for files without a known one.
 #[doc(hidden)]
 #[must_use]
 pub fn guess_type(path: &Path) -> Option<&'static str> {
     let ending = path.extension()?.to_str()?.to_ascii_lowercase();
-    Some(match ending.as_str() {
-        "html" | "htm" => "text/html",
-        "css" => "text/css",
-        "csv" => "text/csv",
-        "txt" | "md" | "log" => "text/plain",
-        "js" | "mjs" => "text/javascript",
-        "json" => "application/json",
-        "pdf" => "application/pdf",
-        "png" => "image/png",
-        "jpg" | "jpeg" => "image/jpeg",
-        "gif" => "image/gif",
-        "svg" => "image/svg+xml",
-        "webp" => "image/webp",
-        "mp4" => "video/mp4",
-        "mp3" => "audio/mpeg",
-        "zip" => "application/zip",
-        "gz" | "tgz" => "application/gzip",
-        "wasm" => "application/wasm",
-        _ => return None,
-    })
+    match ending.as_str() {
+        // Browsers display plain text, whereas some would download `text/markdown`.
+        "md" => Some("text/plain"),
+        // The table has obsolete types for these two (RFC 9239, RFC 6713).
+        "mjs" => Some("text/javascript"),
+        "tgz" => Some("application/gzip"),
+        ending => new_mime_guess::from_ext(ending).first_raw(),
+    }
 }

@@ -32,6 +32,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::object::written;
 use super::object_json::WriteAnswer;
 use super::put::{ConditionHeaders, Target, incoming};
+use crate::console::with_guessed_type;
 use crate::http::document;
 use crate::json::SortedJson;
 use crate::problem::{ApiResult, Problem};
@@ -258,7 +259,7 @@ pub(crate) async fn begin_or_complete(
             "name the upload to complete with ?upload=, or send no body",
         ));
     }
-    let mut headers = object_headers::from_request(&head.headers)?;
+    let mut headers = object_headers::from_request(&with_guessed_type(&head.headers, &target.key))?;
     let wanted = WantedAction::begin_upload(&target.key, &head.headers);
     let bucket = access::open_bucket(&app.backend, &caller, &target.bucket, wanted).await?;
     let object = ObjectRef::new(&app.backend, &bucket, &target.key);

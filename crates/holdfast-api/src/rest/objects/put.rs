@@ -24,6 +24,7 @@ use utoipa::{IntoParams, PartialSchema, ToSchema};
 use super::form_body::FormBody;
 use super::object::written;
 use super::object_json::WriteAnswer;
+use crate::console::with_guessed_type;
 use crate::http::RequestInfo;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::buckets::InBucket;
@@ -188,7 +189,7 @@ pub(crate) async fn put(
     }
     let object = ObjectRef::new(&app.backend, &bucket, &key).with_caller(&caller);
     let options = options.of(object, &caller, "put", &head.headers).await?;
-    let mut kept = object_headers::from_request(&head.headers)?;
+    let mut kept = object_headers::from_request(&with_guessed_type(&head.headers, &key))?;
     object.add_acl(&caller, wanted, &mut kept).await?;
     let put = object.put(incoming(&head.headers, body)?, kept, options).await?;
     Ok(written(StatusCode::CREATED, object, &put.outcome))
