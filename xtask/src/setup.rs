@@ -108,6 +108,22 @@ const SOAK_TOOLS: &[Tool] = &[
         probe: &["--version"],
         package: "jq",
     },
+    // Clients with habits that no SDK has.
+    Tool {
+        program: "samtools",
+        probe: &["--version"],
+        package: "samtools",
+    },
+    Tool {
+        program: "davix-put",
+        probe: &["--version"],
+        package: "davix",
+    },
+    Tool {
+        program: "perl",
+        probe: &["-MNet::Amazon::S3", "-e", "1"],
+        package: "libnet-amazon-s3-perl",
+    },
     Tool {
         program: "dpkg-shlibdeps",
         probe: &["--version"],

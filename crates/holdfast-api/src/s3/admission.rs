@@ -60,7 +60,12 @@ impl S3App {
         let (caller, payload) = if request.is_anonymous() && row.name != "CreateBucket" {
             (Caller::anonymous(arrival.source.clone()), request.unsigned_payload()?)
         } else {
-            let signature = request.signature(&self.endpoint, unix_ms() / 1000)?;
+            let now_s = unix_ms() / 1000;
+            let signature = if self.is_minio_mode {
+                request.signature_as_minio(&self.endpoint, now_s)?
+            } else {
+                request.signature(&self.endpoint, now_s)?
+            };
             self.signer(&arrival, &signature).await?
         };
         self.begin(&arrival, &caller, &request).await?;

@@ -45,6 +45,7 @@ use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::operation::S3Operation;
 use holdfast_s3::operation::table;
 use holdfast_s3::policy::action_of;
+use holdfast_s3::policy::dialect::Dialect;
 use holdfast_s3::request::host_name::UnlistedHost;
 use holdfast_s3::request::{S3Endpoint, S3Head};
 use holdfast_s3::response::{self, Account};
@@ -76,6 +77,8 @@ pub struct S3App {
     default_cors: Option<cors::CorsRules>,
     /// Whether pages may send credentials to buckets without CORS rules.
     cors_allows_credentials: bool,
+    /// Whether this server runs in MinIO mode, and so accepts the signatures that MinIO accepts and AWS refuses.
+    is_minio_mode: bool,
     /// The host names that this server advertises.
     own_names: Vec<String>,
     root_key_id: Option<String>,
@@ -109,6 +112,7 @@ impl S3App {
             website_hosts: config.website_hosts.clone(),
             default_cors: (!config.cors_origins.is_empty()).then(|| cors::CorsRules::for_origins(&config.cors_origins)),
             cors_allows_credentials: config.cors_allows_credentials,
+            is_minio_mode: config.default_dialect == Dialect::Minio,
             own_names: advertised.into_iter().filter_map(host_of).collect(),
             root_key_id: config.root_key_id.clone(),
             documents: MemoryBudget::default(),

@@ -13,9 +13,9 @@ use holdfast_s3::encoding::url::Parameters;
 use holdfast_s3::error::{ErrorCode, ErrorReason, S3Error};
 use holdfast_s3::policy::IdentityAction;
 use holdfast_s3::signature::{Signature, SignedPayload, v4};
-use http::StatusCode;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
+use http::{HeaderValue, StatusCode};
 
 use super::admin_token::{self, admin_key_id, wrong_token};
 use super::caller::KEY_NAMED_ADMIN;
@@ -60,7 +60,11 @@ impl Authenticator {
         s3_operation: Option<&str>,
         source: RequestSource,
     ) -> Result<(Caller, SignedPayload), SignerError> {
-        let source = source.with_signature(signature.facts());
+        let mut source = source.with_signature(signature.facts());
+        if signature.has_unsigned_payload() {
+            // A policy that denies unsigned bodies must also hold for a client that does not declare them.
+            source.content_sha256 = Some(HeaderValue::from_static("UNSIGNED-PAYLOAD"));
+        }
         // A session token that comes with an ordinary key is ignored: it is a leftover in the client's environment.
         if let Some(token) = &signature.session_token
             && signature.key_id.starts_with(TEMPORARY_ID_PREFIX)

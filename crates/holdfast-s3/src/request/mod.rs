@@ -27,7 +27,7 @@ pub struct S3Endpoint {
     pub is_https: bool,
     /// Largest size of path, query and headers together.
     pub head_bytes_max: usize,
-    /// Whether URLs and forms may be signed with SigV2.
+    /// Whether SigV2 is accepted: in URLs and forms, and in MinIO mode also in `Authorization`.
     pub accepts_sigv2: bool,
 }
 

@@ -8,6 +8,9 @@ use crate::encoding::name_list::lists;
 use crate::error::ErrorCode::SignatureDoesNotMatch;
 use crate::error::{S3Error, holds_secret};
 
+/// The advice for a client that does not send `x-amz-content-sha256`, such as curl 7.
+pub(super) const ADD_PAYLOAD_HEADER: &str = "With curl, add -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD'.";
+
 /// The headers whose values a signature error may show: those that S3 clients usually sign.
 const SHOWN_HEADERS: &str = "accept accept-encoding amz-sdk-* cache-control content-* date expect expires host if-* \
     range transfer-encoding user-agent x-amz-*";

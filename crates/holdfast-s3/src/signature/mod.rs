@@ -120,6 +120,12 @@ impl Signature {
         }
     }
 
+    /// Whether the signature leaves the body open, whatever the request's headers say about it.
+    #[must_use]
+    pub fn has_unsigned_payload(&self) -> bool {
+        !matches!(&self.signed, Signed::HeadV4(head) if head.payload != v4::UNSIGNED_PAYLOAD)
+    }
+
     /// Whether the signature lists `header` in `SignedHeaders`.
     pub(crate) fn lists(&self, header: &str) -> bool {
         matches!(&self.signed, Signed::HeadV4(head) if head.headers.split(';').any(|name| name == header))

@@ -1,8 +1,9 @@
 //! Finds the signature of a request or a browser form, and chooses the version that reads it.
 
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, TRANSFER_ENCODING};
 
-use super::{CONTENT_SHA256, Signature, SignedPayload, v2, v4};
+use super::mismatch::ADD_PAYLOAD_HEADER;
+use super::{CONTENT_SHA256, Signature, Signed, SignedPayload, v2, v4};
 use crate::encoding::binary::from_hex;
 use crate::error::ErrorCode::{AccessDenied, InvalidRequest};
 use crate::error::S3Result;
@@ -20,12 +21,40 @@ impl S3Head {
         } else if self.head.headers.contains_key(AUTHORIZATION) {
             let signature = v4::of_header(&self.head, &self.query, now_s)?;
             if !self.head.headers.contains_key(CONTENT_SHA256) {
-                return Err(InvalidRequest.because("Missing required header for this request: x-amz-content-sha256."));
+                return Err(InvalidRequest.because(format!(
+                    "Missing required header for this request: {CONTENT_SHA256}. {ADD_PAYLOAD_HEADER}"
+                )));
             }
             signature
         } else {
             return Err(AccessDenied.because("Access Denied: the request is not signed."));
         };
+        self.refuse_unsigned_headers(&signature)?;
+        Ok(signature)
+    }
+
+    /// Like [`S3Head::signature`], but also reads two kinds of `Authorization` that MinIO accepts: SigV2, and SigV4
+    /// without `x-amz-content-sha256`. Use it only for S3's own operations, because SigV2 covers no other parameters.
+    pub fn signature_as_minio(&self, endpoint: &S3Endpoint, now_s: u64) -> S3Result<Signature> {
+        let is_presigned = self
+            .query
+            .get("Signature")
+            .or(self.query.get("X-Amz-Signature"))
+            .is_some();
+        let Some(authorization) = self.header(AUTHORIZATION).filter(|_| !is_presigned) else {
+            return self.signature(endpoint, now_s);
+        };
+        if let Some(credentials) = authorization.strip_prefix("AWS ") {
+            return v2::of_header(self, credentials, endpoint, now_s);
+        }
+        let mut signature = v4::of_header(&self.head, &self.query, now_s)?;
+        if !self.head.headers.contains_key(CONTENT_SHA256)
+            && (self.header(CONTENT_LENGTH).is_some_and(|length| length != "0")
+                || self.head.headers.contains_key(TRANSFER_ENCODING))
+            && let Signed::HeadV4(head) = &mut signature.signed
+        {
+            head.leave_body_unsigned();
+        }
         self.refuse_unsigned_headers(&signature)?;
         Ok(signature)
     }

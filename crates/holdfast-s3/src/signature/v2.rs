@@ -1,13 +1,13 @@
-//! Signature Version 2, in presigned URLs and browser forms only. boto3 and the aws command line
-//! still make these by default (decision 4).
+//! Signature Version 2, in presigned URLs and browser forms, which boto3 and the aws command line still make by
+//! default. MinIO mode also accepts it in `Authorization` (decision 4).
 
 use http::Method;
 
-use super::v4::{SKEW_S_MAX, refuse_expired};
+use super::v4::{SKEW_S_MAX, refuse_expired, skewed};
 use super::{AuthType, SECURITY_TOKEN, Signature, Signed};
-use crate::encoding::headers;
 use crate::encoding::name_list::lists;
-use crate::error::ErrorCode::{AccessDenied, InvalidRequest};
+use crate::encoding::{headers, time};
+use crate::error::ErrorCode::{AccessDenied, InvalidArgument, InvalidRequest};
 use crate::error::{S3Error, S3Result};
 use crate::form::FormFields;
 use crate::limits::EXPIRES_S_MAX;
@@ -38,9 +38,59 @@ pub(crate) fn of_url(request: &S3Head, endpoint: &S3Endpoint, now_s: u64) -> S3R
         expires_s.ok_or_else(|| AccessDenied.because("A presigned URL may be valid for seven days at most."))?;
     refuse_expired(expires_s, now_s)?;
 
+    Ok(Signature {
+        key_id: query.text("AWSAccessKeyId"),
+        session_token: headers::value(&head.headers, SECURITY_TOKEN).map(String::from),
+        provided: query.text("Signature"),
+        signed: Signed::V2(strings_to_sign(request, &expires)),
+        auth_type: AuthType::Query,
+    })
+}
+
+/// Reads `KEY:SIGNATURE` from `Authorization`. Unlike a URL, such a request is not handed to others, so it may delete
+/// a bucket.
+pub(super) fn of_header(request: &S3Head, credentials: &str, endpoint: &S3Endpoint, now_s: u64) -> S3Result<Signature> {
+    if !endpoint.accepts_sigv2 {
+        return Err(unsupported());
+    }
+    let Some((key_id, provided)) = credentials.trim().rsplit_once(':') else {
+        return Err(InvalidArgument.because("The Authorization header must look like AWS KEY:SIGNATURE."));
+    };
+    refuse_unsigned_sub_resources(request)?;
+    // Only a real date counts, or the holder of a presigned URL could send its `Expires` as the date.
+    let date_in = |name: &str| {
+        let text = request.header(name)?;
+        let unix_s = time::parse_http_date(&text).or_else(|| time::parse_iso_date(&text))?;
+        Some((text, unix_s))
+    };
+    let (date, amz_date) = (date_in("date"), date_in("x-amz-date"));
+    let Some((text, signed_s)) = amz_date.as_ref().or(date.as_ref()) else {
+        return Err(AccessDenied.because("A signature needs a valid header x-amz-date or Date."));
+    };
+    if signed_s.abs_diff(now_s) > SKEW_S_MAX {
+        return Err(skewed(text, now_s));
+    }
+    // Beside `x-amz-date`, AWS leaves the line of the date empty, whereas MinIO fills in `Date`. Either is accepted.
+    let lines = [amz_date.as_ref().map(|_| ""), date.as_ref().map(|(text, _)| &**text)];
+    let strings = lines
+        .into_iter()
+        .flatten()
+        .flat_map(|line| strings_to_sign(request, line));
+    Ok(Signature {
+        key_id: key_id.to_owned(),
+        session_token: request.header(SECURITY_TOKEN).map(String::from),
+        provided: provided.to_owned(),
+        signed: Signed::V2(strings.collect()),
+        auth_type: AuthType::Header,
+    })
+}
+
+/// The strings of which a client may have signed one. `date` is that of the request, or the expiry of a URL.
+fn strings_to_sign(request: &S3Head, date: &str) -> Vec<String> {
+    let S3Head { head, query, .. } = request;
     let header = |name: &str| request.header(name).unwrap_or_default();
     let mut text = format!(
-        "{}\n{}\n{}\n{expires}\n",
+        "{}\n{}\n{}\n{date}\n",
         head.method,
         header("content-md5"),
         header("content-type")
@@ -75,13 +125,7 @@ pub(crate) fn of_url(request: &S3Head, endpoint: &S3Endpoint, now_s: u64) -> S3R
         // without.
         strings.push(format!("{text}/{resources}"));
     }
-    Ok(Signature {
-        key_id: query.text("AWSAccessKeyId"),
-        session_token: headers::value(&head.headers, SECURITY_TOKEN).map(String::from),
-        provided: query.text("Signature"),
-        signed: Signed::V2(strings),
-        auth_type: AuthType::Query,
-    })
+    strings
 }
 
 /// Refuses sub-resources that SigV2 does not sign, because the holder of a URL could add one, and turn a `CreateBucket`
@@ -91,7 +135,7 @@ fn refuse_unsigned_sub_resources(request: &S3Head) -> S3Result<()> {
     for (name, value) in request.query.iter() {
         if lists(SUB_RESOURCES, name, value) && !lists(SIGNED_PARAMETERS, name, value) {
             return Err(AccessDenied.because(format!(
-                "This URL's signature (version 2) does not cover the parameter {name}. Sign it with AWS4-HMAC-SHA256; \
+                "A signature of version 2 does not cover the parameter {name}. Sign it with AWS4-HMAC-SHA256; \
                  in boto3, set signature_version to s3v4."
             )));
         }

@@ -68,7 +68,7 @@ pub(crate) fn of_service(
     let date = date.ok_or_else(|| AccessDenied.because("A signature needs the header x-amz-date or Date."))?;
     let (key_id, scope) = Scope::parse(field("Credential")?, &date, service, AuthorizationHeaderMalformed)?;
     if scope.signed_s.abs_diff(now_s) > SKEW_S_MAX {
-        return Err(scope.skewed(now_s));
+        return Err(skewed(&scope.date, now_s));
     }
     let signed = SignedHead::new(head, query, scope, field("SignedHeaders")?, payload)?;
     Ok(Signature {
@@ -109,7 +109,7 @@ pub(crate) fn of_service_url(
     };
     let (key_id, scope) = Scope::parse(field("X-Amz-Credential")?, field("X-Amz-Date")?, service, code)?;
     if scope.signed_s > now_s + SKEW_S_MAX {
-        return Err(scope.skewed(now_s));
+        return Err(skewed(&scope.date, now_s));
     }
     refuse_expired(scope.signed_s + expires_s, now_s)?;
     let mut signed = SignedHead::new(head, query, scope, field("X-Amz-SignedHeaders")?, payload)?;
@@ -201,14 +201,14 @@ impl Scope {
     fn string_to_sign(&self, kind: &str, hashes: &str) -> String {
         [ALGORITHM, kind, "\n", &self.date, "\n", &self.text, "\n", hashes].concat()
     }
+}
 
-    fn skewed(&self, now_s: u64) -> S3Error {
-        RequestTimeTooSkewed
-            .because("The clocks of client and server differ by more than 15 minutes.")
-            .with("RequestTime", &self.date)
-            .with("ServerTime", time::iso_date(now_s * 1000))
-            .with("MaxAllowedSkewMilliseconds", SKEW_S_MAX * 1000)
-    }
+pub(super) fn skewed(request_time: &str, now_s: u64) -> S3Error {
+    RequestTimeTooSkewed
+        .because("The clocks of client and server differ by more than 15 minutes.")
+        .with("RequestTime", request_time)
+        .with("ServerTime", time::iso_date(now_s * 1000))
+        .with("MaxAllowedSkewMilliseconds", SKEW_S_MAX * 1000)
 }
 
 /// The SigV4 signing key of one credential scope.
@@ -238,9 +238,11 @@ pub(super) struct SignedHead {
     as_sent: Option<String>,
     /// The names of the signed headers, such as `host;x-amz-date`.
     pub(super) headers: String,
-    payload: String,
+    pub(super) payload: String,
     /// Whether a proxy reports, by `X-Forwarded-Prefix`, that it has cut a sub-path off the path.
     is_under_prefix: bool,
+    /// Whether the request has a body, but does not say which hash was signed for it.
+    lacks_payload_header: bool,
 }
 
 impl SignedHead {
@@ -287,7 +289,14 @@ impl SignedHead {
                 .headers
                 .get("x-forwarded-prefix")
                 .is_some_and(|prefix| prefix.len() > 1),
+            lacks_payload_header: false,
         })
+    }
+
+    /// Takes the body as unsigned, although the signature has the hash of an empty one. curl 7 signs its uploads so.
+    pub(super) fn leave_body_unsigned(&mut self) {
+        UNSIGNED_PAYLOAD.clone_into(&mut self.payload);
+        self.lacks_payload_header = true;
     }
 
     fn string_to_sign(&self, canonical_request: &str) -> String {
@@ -307,7 +316,12 @@ impl SignedHead {
         let fits = |request: &str| key.has_signed(&self.string_to_sign(request), provided);
         if !fits(&self.canonical_request) && !self.as_sent.as_deref().is_some_and(fits) {
             let (request, signed) = (&self.canonical_request, self.string_to_sign(&self.canonical_request));
-            return Err(mismatch::of_head(request, &signed, provided, self.is_under_prefix));
+            let mut error = mismatch::of_head(request, &signed, provided, self.is_under_prefix);
+            if self.lacks_payload_header {
+                let advice = mismatch::ADD_PAYLOAD_HEADER;
+                error.message += &format!(" A signature that covers the body needs {CONTENT_SHA256}. {advice}");
+            }
+            return Err(error);
         }
         let (is_signed, has_trailer) = match self.payload.as_str() {
             UNSIGNED_PAYLOAD => return Ok(SignedPayload::Unsigned),
