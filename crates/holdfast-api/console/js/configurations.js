@@ -8,11 +8,12 @@ import { paths } from "./router.js";
 import { bucketTabs } from "./tabs.js";
 
 /**
+ * `about` says what a configuration is for.
  * `content` draws a configuration. It gets a maker of forms that save, and a maker of buttons that remove one rule.
  * `warning` says what a new configuration destroys, so that the user confirms it.
  */
 export async function showConfigurations(main, { name, title: page, signal }, sections) {
-  async function section({ kind, title, content, removal, warning, isReadOnly }) {
+  async function section({ kind, title, about, content, removal, warning, isReadOnly }) {
     const path = `/v1/buckets/${encodeURIComponent(name)}/configurations/${kind}`;
     const sheet = h("section", { class: "sheet stack", "aria-label": title, tabindex: -1 });
     const told = feedback();
@@ -38,7 +39,8 @@ export async function showConfigurations(main, { name, title: page, signal }, se
     function draw(now) {
       drawn = JSON.stringify(now.configuration);
       const text = lines("JSON or XML", { rows: 12, required: true, value: now.configuration && JSON.stringify(now.configuration, null, 2) });
-      return put(sheet, h("div", { class: "row" }, h("h2", { class: "grow" }, title), now.configuration && !isReadOnly && button("Remove…", remove, "danger")), told.node,
+      return put(sheet, h("div", { class: "row" }, h("h2", { class: "grow" }, title), now.configuration && !isReadOnly && button("Remove…", remove, "danger")),
+        h("p", { class: "dim" }, about), told.node,
         now.warnings?.map((text) => h("p", { class: "break" }, h("span", { class: "tag watch" }, "warning"), " ", text)),
         content(now, name, saving, removing), !isReadOnly && h("details", { class: "stack" }, h("summary", {}, "Edit all of it"), saving("Replace", text.value, text.node)));
     }

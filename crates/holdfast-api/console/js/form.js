@@ -86,11 +86,11 @@ export function size(label, bytes) {
 
 /**
  * Each option is a value and its title.
- * @type {(label: string, options: string[][], chosen?: string) => Control<string>}
+ * @type {(label: string, options: string[][], chosen?: string, hint?: string) => Control<string>}
  */
-export function choice(label, options, chosen) {
+export function choice(label, options, chosen, hint) {
   const input = h("select", {}, options.map(([value, title = value]) => h("option", { value, selected: value === chosen }, title)));
-  return control(label, input, undefined, () => input.value);
+  return control(label, input, hint, () => input.value);
 }
 
 /** @type {(label: string, checked?: boolean) => Control<boolean>} */

@@ -29,7 +29,7 @@ const PAGES = [
 ];
 
 /** The navigation entry of pages that have none of their own. */
-const OF_PAGE = { access: "buckets", rules: "buckets", web: "buckets", versioning: "buckets", history: "buckets", deleted: "buckets", rewind: "buckets", objects: "buckets", object: "buckets", node: "nodes", conflicts: "buckets", conflict: "buckets" };
+const OF_PAGE = { summary: "buckets", access: "buckets", rules: "buckets", web: "buckets", versioning: "buckets", history: "buckets", deleted: "buckets", rewind: "buckets", objects: "buckets", object: "buckets", node: "nodes", conflicts: "buckets", conflict: "buckets" };
 
 const nav = h("nav", { class: "pages", "aria-label": "Pages" });
 const sentence = h("section", { class: "sentence", "aria-label": "Health of the cluster", role: "status" });

@@ -20,6 +20,7 @@ export function ownershipSheet(name, session, onKnown) {
     })) } }, `${button}…`);
     put(sheet, h("h2", {}, "Owner and ACLs ", now.public_acl && h("span", { class: "tag watch" }, "public by ACL")),
       h("p", {}, `It belongs to ${now.user ?? "no user"}. ACLs are ${hasAcls(now) ? `on (${now.object_ownership}), so objects may be public` : "off"}.`),
+      h("p", { class: "dim" }, "ACLs are an older way to grant access, object by object. Leave them off unless a client needs them."),
       session.manages_keys && fields(user, ask("Change the owner", "The policy and all grants stay.", () => ({ user: user.value() }))),
       h("div", { class: "row" },
         hasAcls(now) ? ask("Turn ACLs off", "No grant counts then.", () => ({ object_ownership: OFF }))

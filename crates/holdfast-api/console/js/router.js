@@ -5,6 +5,7 @@ const ROUTES = [
   [/^\/console\/ring\/?$/, "ring", "Ring"],
   [/^\/console\/buckets\/?$/, "buckets", "Buckets"],
   [/^\/console\/buckets\/([^/]+)\/object$/, "object", "Object"],
+  [/^\/console\/buckets\/([^/]+)\/summary$/, "summary", "Summary"],
   [/^\/console\/buckets\/([^/]+)\/access$/, "access", "Access"],
   [/^\/console\/buckets\/([^/]+)\/rules$/, "rules", "Rules"],
   [/^\/console\/buckets\/([^/]+)\/web$/, "web", "Web"],

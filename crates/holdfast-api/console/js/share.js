@@ -8,6 +8,10 @@ import { explain } from "./notice.js";
 
 const EXPIRIES = [[3600, "an hour"], [86400, "a day"], [604800, "seven days"]];
 
+/** Warns of an address without TLS, which somebody who has reached the console with TLS does not expect. */
+const plainWarning = (url) => location.protocol === "https:" && url?.startsWith("http:") && h("p", {}, h("span", { class: "tag watch" }, "no TLS"),
+  " Others on the network can read what goes to this address. Behind a proxy, start the nodes with ", h("code", {}, "--s3-advertise"), ".");
+
 /** The controls that make a link for each key. */
 export function linkControls(bucket, keys) {
   const result = h("div", { class: "stack", "aria-live": "polite" });
@@ -24,7 +28,7 @@ export function linkControls(bucket, keys) {
     put(result, links.length > 1 && h("div", {}, copyAll, h("code", { class: "hide", "aria-hidden": "true" }, links.map(({ url }) => h("div", {}, url)))),
       links.length > 0 && h("p", { class: "dim small" },
         `Everybody with ${isOne ? "this link can read the" : "a link can read its"} object until ${when(links[0].until)}. It ends sooner if you lose that right, or the secret share-links is replaced.`),
-      shown);
+      plainWarning(links[0]?.url), shown);
   };
   // A link must not stand below another lifetime than its own.
   expiry.addEventListener("change", () => put(result));
@@ -55,7 +59,7 @@ export function copyAs(bucket, key, { region, limited }) {
     h("button", { type: "button", on: { click: () => choose(kind) } }, kind)));
   const choose = (kind) => {
     for (const button of buttons.children) button.setAttribute("aria-pressed", String(button.textContent === kind));
-    put(shown, command(kinds[kind]));
+    put(shown, command(kinds[kind]), ["aws", "curl"].includes(kind) && plainWarning(endpoint));
   };
   choose("holdfast");
   return h("section", { class: "sheet" }, h("h2", {}, "Copy as"), buttons, shown);

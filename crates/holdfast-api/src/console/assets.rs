@@ -100,6 +100,7 @@ files![
     "js/pages/access.js",
     "js/pages/rules.js",
     "js/pages/signin.js",
+    "js/pages/summary.js",
     "js/pages/web.js",
     "js/pages/ring.js",
     "js/pages/layout.js",

@@ -43,15 +43,16 @@ export async function show(main, { name, session, signal }) {
       if (isPublic || owned.public_acl) put(verdict, "Public.");
       else put(verdict, hasAcls(owned) ? "Private, except for objects whose ACL is public." : "Private.");
     };
-    const prefix = text("Prefix", { placeholder: "all objects" });
+    const prefix = text("Prefix", { placeholder: "all objects", hint: "The start of their names, such as web/" });
     put(main, h("div", { class: "head" }, h("h1", {}, h("a", { href: paths.bucket(name) }, name), " / Access"),
       isPublic && h("span", { class: "tag watch" }, "public")), bucketTabs(name, "Access"),
     h("section", { class: "sheet stack" }, verdict, policy ? inWords(policy) : h("p", {}, "This bucket has no policy."), policyWarnings(warnings),
       h("p", { class: "dim" }, "Keys also have their own rights, and one without limits may do all that is not forbidden here.")),
-    ownershipSheet(name, session, judge),
     // This form would replace a policy, which may forbid something.
     !policy && h("div", { class: "sheet" },
-      form({ button: "Let anybody read…", submit: () => change("PUT", { public_prefix: prefix.value() }) }, h("h2", {}, "Public files"), fields(prefix))),
+      form({ button: "Let anybody read…", submit: () => change("PUT", { public_prefix: prefix.value() }) }, h("h2", {}, "Public files"),
+        h("p", { class: "dim" }, "Anybody who knows the address of a public file can read it without a key."), fields(prefix))),
+    ownershipSheet(name, session, judge),
     h("div", { class: "sheet" }, form({
       button: "Save the policy", isMain: true, submit: () => change("PUT", { policy: json.value() }), beside: policy && button("Remove the policy", remove, "danger"),
     }, json.node), asked.node));

@@ -47,7 +47,7 @@ export async function show(main, { query, session, signal }) {
       },
     }));
     put(list, h("div", { class: "sheet" }, table("Buckets",
-      [["Name"], ["Objects", "num"], ["Size", "num"], ["Stored as", "optional"], ["Concurrent writes", "optional"], ["User", "optional"], ["Created", "optional"], actionsColumn()],
+      [["Name", "break"], ["Objects", "num"], ["Size", "num"], ["Stored as", "optional"], ["Concurrent writes", "optional"], ["User", "optional"], ["Created", "optional"], actionsColumn()],
       buckets.map((one) => [
         [h("a", { href: paths.bucket(one.name) }, one.name), (one.public || hasAcls(one)) && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, one.public ? "public" : "ACLs")],
           one.unsigned_writes && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, "unsigned writes")], versioningTag(one),
@@ -94,8 +94,8 @@ function copies({ n, w, r }, signal) {
 }
 
 function newBucket(done, offersReplica, signal) {
-  const name = text("Name", { ...BUCKET_RULE, required: true, placeholder: "photos" });
-  const n = choice("Copies", []);
+  const name = text("Name", { ...BUCKET_RULE, required: true, placeholder: "photos", hint: "Lowercase, and cannot be changed later" });
+  const n = choice("Copies", [], undefined, "How many nodes keep each object");
   // A node stores at most one copy. A gateway does not know how many nodes there are.
   const offer = () => {
     const most = live.view?.role === "node" ? Math.min(live.view.members.length, 9) : 3;
@@ -104,7 +104,8 @@ function newBucket(done, offersReplica, signal) {
   };
   on("view", offer, signal);
   offer();
-  const conflict = choice("Concurrent writes", [["newest", "the newest wins"], ["siblings", "keep all, I decide"], ["strict", "strict: one after the other"]]);
+  const conflict = choice("Concurrent writes", [["newest", "the newest wins"], ["siblings", "keep all, I decide"], ["strict", "strict: one after the other"]],
+    undefined, "If two clients write one name at once");
   const strictNote = h("p", { class: "dim", hidden: true }, "Every read sees the latest write. A key can be neither read nor written while most of its copies are down. This cannot be changed later.");
   conflict.input.addEventListener("change", () => { strictNote.hidden = conflict.value() !== "strict"; });
   const isReplica = checkbox("A replica: another cluster fills it, and clients only read it");

@@ -1,7 +1,7 @@
 // The members, their shares, and the copies of buckets. Changes are staged here, previewed by the node, and applied together.
 
 import { get, send } from "../api.js";
-import { command, confirm, field, h, put, s, state, table } from "../dom.js";
+import { command, confirm, field, h, put, s, state, table, withCode } from "../dom.js";
 import { codeCell, conversionPicture, explainCode } from "../erasure.js";
 import { button, feedback } from "../form.js";
 import { bytes, counted, when } from "../format.js";
@@ -143,11 +143,12 @@ export async function show(main, { session, signal }) {
 function joinSheet(noun) {
   const [shown, told] = [h("div", { class: "stack", "aria-live": "polite" }), feedback()];
   async function invite() {
-    const { token, join, expires } = await send("POST", "/v1/cluster/join-token");
+    const { token, join, expires, tls_flags: tlsFlags } = await send("POST", "/v1/cluster/join-token");
     const isLocal = /^(127\.|localhost:|\[::1\])/.test(join);
     const more = isLocal ? "--name NAME --s3-bind 127.0.0.1:PORT --rest-bind 127.0.0.1:PORT --node-bind 127.0.0.1:PORT" : "--bind :: --advertise HOST";
     put(shown, h("p", {}, `Keep the token secret: until ${when(expires)} it admits ${noun}s, which get all keys. Start each new ${noun} with:`),
-      command(`holdfast server --data DIR --join ${join} --token ${token} ${more}`),
+      command(`holdfast server --data DIR --join ${join} --token ${token} ${tlsFlags ? `${tlsFlags} ` : ""}${more}`),
+      !tlsFlags && location.protocol === "https:" && h("p", {}, withCode("That node would serve plain HTTP. Behind a proxy, add the `--s3-advertise` and `--rest-advertise` of the other nodes.")),
       isLocal && h("p", { class: "dim" }, "This node listens only on its own machine. For nodes elsewhere, first restart it with ", h("code", {}, "--bind :: --advertise HOST"), "."));
   }
   return h("section", { class: "sheet after" }, h("h2", {}, `Add a ${noun}`), h("p", { class: "dim" }, `A new ${noun} joins with a token, and appears above as a spare.`),

@@ -34,8 +34,9 @@ export function show(main, { query, session, signal }) {
 
 function listed(view) {
   const owed = hints();
-  const columns = [[view.members_are_disks ? "Disk" : "Node"], ["State"], ["Zone", "optional"], ["Requests/s", "num"], ["Last minutes", "optional"], ["p50", "num"], ["p99", "num"],
-    ["File system", "num"], ["Memory", "num optional"], ["Writes held", "num"], ["Writes owed", "num"]];
+  const columns = [[view.members_are_disks ? "Disk" : "Node", "break"], ["State"], ["Zone", "optional"], ["Requests/s", "num optional"], ["Last minutes", "optional"],
+    ["Median latency", "num optional"], ["99 % within", "num optional"], ["Space used", "num"], ["Memory", "num optional"],
+    ["Writes kept for others", "num optional"], ["Writes to catch up", "num"]];
   return table(membersTitle(), columns, view.members.map((one) => {
     const stats = view.stats[one.id];
     const [level, word] = stateOf(one);
@@ -43,7 +44,7 @@ function listed(view) {
     const from = sinceOf(one);
     const since = from && `for ${span((Date.now() - from) / 1000)}`;
     return [
-      [h("a", { href: paths.node(one.name) }, one.name), one.self && h("span", { class: "dim small" }, " (asked)")],
+      [h("a", { href: paths.node(one.name) }, one.name), one.self && h("div", { class: "dim small" }, "serves this page")],
       [state(level, word), since && h("div", { class: "dim small" }, since)],
       one.zone || "–",
       rate(stats?.requests_per_s),

@@ -167,7 +167,7 @@ const covers = (clock, newest) => [...newest].every(([name, tick]) =>
 
 /** Chunks have homes of their own, which may be fewer than those of the record. */
 function protection({ form, chunks }) {
-  if (form !== "chunks") return form !== "empty" && "The data are small, and part of the record.";
+  if (form !== "chunks") return form !== "empty" && "The object is small, so every copy holds all of its content.";
   const forms = new Set(chunks.map(({ erasure, homes }) => (erasure ? `with the erasure code ${erasure}` : homes && `as ${counted(homes.length, "copy", "copies")}`)).filter(Boolean));
   return forms.size > 0 && `The data are stored ${[...forms].join(", and partly ")}.`;
 }

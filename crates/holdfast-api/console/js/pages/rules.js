@@ -55,7 +55,8 @@ function ruleRow({ ID, Status, Prefix, Filter = {}, Expiration: { Days, Date: da
 }
 
 function expiry({ configuration: { Rules: rules = [] } = {} }, name, form, remove, signal) {
-  const [prefix, days, place] = [text("Prefix", { placeholder: "all objects" }), whole("Delete after days", { min: 1, required: true }), h("div", { class: "stack" })];
+  const [prefix, days, place] = [text("Prefix", { placeholder: "all objects", hint: "The start of their names, such as logs/" }),
+    whole("Delete after days", { min: 1, required: true, hint: "Counted from the upload" }), h("div", { class: "stack" })];
   if (rules.length) drawForecast(place, name, signal).catch((problem) => put(place, problemSheet(problem)));
   const withRule = () => {
     const ID = prefix.value() ? `expire ${prefix.value()}` : "expire";
@@ -142,11 +143,17 @@ export async function show(main, here) {
     names("/v1/remotes", (answer) => answer.remotes.map((one) => one.name)),
   ]);
   return showConfigurations(main, here, [
-    { kind: "lifecycle", title: "Expiry", content: (...given) => expiry(...given, signal), removal: "Nothing expires any more.", warning: (rules, progress) => dueInWords(name, rules, progress, signal) },
-    { kind: "quota", title: "Quota", content: (now, name, form) => quota(now, name, form, isOperator), isReadOnly: !isOperator },
-    { kind: "encryption", title: "Encryption", content: (now, name, form) => encryption(now, name, form, keys), removal: "Encrypted objects stay so." },
-    { kind: "tagging", title: "Tags", content: tags },
-    { kind: "notification", title: "Events", content: (...given) => events(...given, webhooks), removal: "Events that wait are still sent." },
-    remotes && { kind: "replication", title: "Replication", content: (now, name, form, remove) => replicationRules(now.configuration, remotes, form, remove), removal: "What was sent stays at the target." },
+    { kind: "lifecycle", title: "Expiry", about: "Deletes objects by their age, such as old logs. A rule also covers those that are already stored.",
+      content: (...given) => expiry(...given, signal), removal: "Nothing expires any more.", warning: (rules, progress) => dueInWords(name, rules, progress, signal) },
+    { kind: "quota", title: "Quota", about: "Refuses further writes once the bucket has reached a size, or a number of objects.",
+      content: (now, name, form) => quota(now, name, form, isOperator), isReadOnly: !isOperator },
+    { kind: "encryption", title: "Encryption", about: "Protects the data on the disks. Clients read and write as before.",
+      content: (now, name, form) => encryption(now, name, form, keys), removal: "Encrypted objects stay so." },
+    { kind: "tagging", title: "Tags", about: "Labels for your own use, such as the team that the bucket is for.",
+      content: tags },
+    { kind: "notification", title: "Events", about: "Notifies another program, through a webhook, of each change.",
+      content: (...given) => events(...given, webhooks), removal: "Events that wait are still sent." },
+    remotes && { kind: "replication", title: "Replication", about: "Keeps a copy of this bucket in another cluster or S3 store.",
+      content: (now, name, form, remove) => replicationRules(now.configuration, remotes, form, remove), removal: "What was sent stays at the target." },
   ].filter(Boolean));
 }

@@ -24,7 +24,7 @@ const CONSEQUENCES = {
   "gateway-token": "Gateways fail until they have the new token. Unless the old one is kept, all sessions, temporary keys and share links end.",
   "share-links": "All share links stop working.",
   "token-key": ENDS_SESSIONS,
-  "cluster-secret": ENDS_SESSIONS,
+  "cluster-secret": `${ENDS_SESSIONS} The secret in the nodes' --cluster-secret-file is another one, join-secret, and stays valid.`,
   "certificates": "Backups of the nodes' identities become useless, so make new ones.",
   "master-key": "Objects stay readable. If the key is in a file, first put the new one into that file on every node. Nodes that have a Vault wrap the new key there.",
 };
@@ -47,7 +47,8 @@ async function secretsSheet(signal) {
   });
   const refresh = () => get("/v1/secrets", {}, signal).then((/** @type {{ secrets: Secret[] }} */ { secrets }) => {
     put(list, table("All secrets", [["Name", "break"], ["Purpose", "optional"], ["Replaced"], actionsColumn()],
-      secrets.map((one) => [one.name, one.about, one.progress ?? (one.replaced ? when(one.replaced) : "never"), rowButton("Replace", one.name, () => replace(one.name), true)])));
+      secrets.map((one) => (one.name === "join-secret" ? [one.name, one.about, "by hand, in each node's --cluster-secret-file", ""]
+        : [one.name, one.about, one.progress ?? (one.replaced ? when(one.replaced) : "never"), rowButton("Replace", one.name, () => replace(one.name), true)]))));
   }, (problem) => put(list, problemSheet(problem, refresh)));
   await refresh();
   return h("section", { class: "sheet", "aria-label": "Secrets of the cluster" }, h("h2", {}, "Secrets of the cluster"),

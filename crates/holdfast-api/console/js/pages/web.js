@@ -6,8 +6,8 @@ import { actionsColumn, choice, fields, text } from "../form.js";
 import { paths } from "../router.js";
 
 function website({ configuration: now = {}, url, public: isPublic }, name, form) {
-  const index = text("Index page", { required: true, value: now.IndexDocument?.Suffix ?? "index.html" });
-  const error = text("Error page", { value: now.ErrorDocument?.Key });
+  const index = text("Index page", { required: true, value: now.IndexDocument?.Suffix ?? "index.html", hint: "Shown for the address of a folder" });
+  const error = text("Error page", { value: now.ErrorDocument?.Key, hint: "Shown for a missing file, such as 404.html" });
   const link = h("p", { class: "break" }, url ? h("a", { href: url }, url) : "This bucket is not a website.");
   if (now.RedirectAllRequestsTo) return [link, h("p", {}, `It redirects to ${now.RedirectAllRequestsTo.HostName}.`)];
   return [link, !isPublic && h("p", {}, "Visitors see only public files. ", h("a", { href: paths.access(name) }, "Make files public…")),
@@ -32,6 +32,6 @@ function cors({ configuration: now }, name, form, remove) {
 const removal = "Public files stay public.";
 
 export const show = (main, here) => showConfigurations(main, here, [
-  { kind: "website", title: "Website", content: website, removal },
-  { kind: "cors", title: "CORS", content: cors, removal },
+  { kind: "website", title: "Website", about: "Serves the files of this bucket to browsers, at an address of its own.", content: website, removal },
+  { kind: "cors", title: "CORS", about: "Lets the scripts of a site that you name use this bucket from a browser. It grants no rights.", content: cors, removal },
 ]);
