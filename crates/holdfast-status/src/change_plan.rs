@@ -80,7 +80,8 @@ pub async fn plan_change(
         up: &up,
         members: &space,
         drives: &health.shared_drives,
-        is_moving: health.change.phase == ChangePhase::Moving,
+        // Members also check their copies after a spare has joined, which moves nothing.
+        is_moving: health.change.phase == ChangePhase::Moving && before.is_moving_chunks(),
     };
     let mut preview = planned.preview();
     if change.is_take_over() {

@@ -8,7 +8,9 @@ use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::cluster::secrets::TOKEN_KEY;
-use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
+use holdfast_s3::admin::secret_names::{
+    ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, JOIN_SECRET, ROOT_KEY,
+};
 use http::StatusCode;
 use tracing::warn;
 
@@ -25,6 +27,11 @@ use crate::server::Operator;
 
 const KEEP_OLD_S_MAX: u64 = 7 * 24 * 3600;
 
+/// People who replace the keys of the nodes expect that to lock a stranger's node out.
+const JOIN_SECRET_STAYS: &str = "the secret in --cluster-secret-file, which is called join-secret, stays valid: a node that \
+                                 has it can still ask for the place of a dead member. If it has leaked, write a new \
+                                 random secret into that file on every node";
+
 /// Each secret of the cluster, and what it is for.
 const SECRETS: &[(&str, &str)] = &[
     (ROOT_KEY, "the secret of the root access key"),
@@ -32,7 +39,14 @@ const SECRETS: &[(&str, &str)] = &[
     (GATEWAY_TOKEN, "admits gateways"),
     (SHARE_LINKS, "signs share links"),
     (TOKEN_KEY, "signs sessions, grants, share links and temporary keys"),
-    (CLUSTER_SECRET, "seals gossip and context tokens"),
+    (
+        CLUSTER_SECRET,
+        "seals gossip and context tokens; made by the cluster, and not the one in --cluster-secret-file",
+    ),
+    (
+        JOIN_SECRET,
+        "the one in --cluster-secret-file, if the nodes have that; admits nodes, and is replaced in that file",
+    ),
     (CERTIFICATES, "the authority, and the keys of nodes and gateways"),
     (MASTER_KEY, "wraps the keys of encrypted objects"),
 ];
@@ -184,6 +198,7 @@ async fn replace_named(backend: &Backend, change: SecretChange, members: MemberK
                 let node = backend.running_node();
                 let node =
                     node.ok_or_else(|| RequestError::not_implemented("shared keys on a node without a network"))?;
+                warning = Some(JOIN_SECRET_STAYS);
                 shared_keys::replace(node, key).await.map(|()| None)?
             } else {
                 let key = edit_stored_key(client, id, |key| key.secret.clone_from(&secret)).await?;
@@ -264,6 +279,14 @@ fn chosen_or_drawn(name: &str, chosen: Option<String>) -> RequestResult<String> 
 }
 
 fn no_such_secret(name: &str) -> RequestError {
+    // This comes after the search for an access key, because a key may have this id.
+    if name == JOIN_SECRET {
+        return RequestError::bad_request(
+            "the cluster cannot replace join-secret, because each node reads it from its --cluster-secret-file",
+            "write the same new secret, such as the output of `openssl rand -hex 32`, into that file on every node; \
+             no restart is needed",
+        );
+    }
     RequestError::refused(
         StatusCode::NOT_FOUND,
         "no_such_key",

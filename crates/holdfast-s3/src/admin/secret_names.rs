@@ -8,5 +8,7 @@ pub const ADMIN_TOKEN: &str = "admin-token";
 pub const GATEWAY_TOKEN: &str = "gateway-token";
 /// Name of the cluster secret, which all nodes share (rule L9).
 pub const CLUSTER_SECRET: &str = "cluster-secret";
+/// Name of the secret in `--cluster-secret-file`, by which nodes join. It is the operator's, and not [`CLUSTER_SECRET`].
+pub const JOIN_SECRET: &str = "join-secret";
 /// Name of the cluster's certificate authority, with the certificates that it has issued (rule L9).
 pub const CERTIFICATES: &str = "certificates";

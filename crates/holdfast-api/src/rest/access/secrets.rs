@@ -147,7 +147,7 @@ pub(crate) struct ReplacementAnswer {
     // Wraps the client's released type, because a new field in it would break programs that construct it.
     #[serde(flatten)]
     secret: SecretReplaced,
-    /// Present if the master key has stayed the same, because its file has no new key
+    /// What stays valid: a master key whose file has no new key, or the secret by which nodes join
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<&'static str>,
 }

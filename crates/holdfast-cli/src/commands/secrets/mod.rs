@@ -9,7 +9,9 @@ use holdfast_client::field;
 use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::secrets::NewSecret;
-use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
+use holdfast_s3::admin::secret_names::{
+    ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, JOIN_SECRET, ROOT_KEY,
+};
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::duration;
@@ -83,10 +85,8 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
             let answer = rest.client()?.secrets().await?;
             let mut rows = table(&["secret", "replaced", "what it is for"]);
             for secret in field!(answer.secrets).items() {
-                let replaced = secret
-                    .replaced
-                    .as_deref()
-                    .map_or_else(|| "never".to_owned(), short_date);
+                let undated = if secret.name == JOIN_SECRET { "unknown" } else { "never" };
+                let replaced = (secret.replaced.as_deref()).map_or_else(|| undated.to_owned(), short_date);
                 let replaced = secret.progress.clone().unwrap_or(replaced);
                 rows.add([secret.name.clone(), replaced, secret.about.clone()]);
                 if json {
@@ -171,6 +171,9 @@ async fn replace(args: &RestArgs, name: &str, mut new: NewSecret, out: &mut Prin
                     note(GATEWAY_ADVICE);
                 } else if name == CERTIFICATES {
                     note(client_files::certificates_advice(args, rest).await);
+                }
+                if let Some(warning) = answer.json()["warning"].as_str() {
+                    note(format_args!("warning: {warning}"));
                 }
             }
             Ok(())
