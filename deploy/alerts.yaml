@@ -333,6 +333,13 @@ groups:
         annotations:
           summary: "an access key that sees the past ends within a day, or has ended"
           do: "`holdfast cluster status` names the key; copy what you need with it, and delete it"
+      - alert: HoldfastPlainHttp
+        expr: max by (job) (holdfast_health_finding{kind="plain_http"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "some nodes serve plain HTTP, while others serve TLS"
+          do: "`holdfast cluster status` names them; restart them with the TLS settings of the others"
       - alert: HoldfastImportStalled
         expr: max by (job) (holdfast_health_finding{kind="import_stalled"}) == 1
         for: 15m

@@ -67,6 +67,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastReplicationBehind": (found("replication_behind"), 20),
     "HoldfastPolicyUnenforced": (found("policy_unenforced"), 20),
     "HoldfastPastKeyExpiring": (found("past_key_expiring"), 20),
+    "HoldfastPlainHttp": (found("plain_http"), 20),
     "HoldfastImportStalled": (found("import_stalled"), 20),
     "HoldfastImportOutdated": (found("import_outdated"), 20),
     "HoldfastBackupOld": (found("backup_old"), 20),

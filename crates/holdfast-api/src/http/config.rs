@@ -55,6 +55,8 @@ pub struct ApiConfig {
     pub presigned_v2: bool,
     /// The TLS certificate and key, or `None` for plain HTTP.
     pub tls: Option<TlsFiles>,
+    /// The flags of `holdfast server` that give a new node the same kind of TLS. Empty for plain HTTP.
+    pub tls_flags: &'static str,
     /// Additional certificates, selected by SNI for host names that the main certificate in `tls` does not cover.
     pub further_certificates: Vec<TlsFiles>,
     /// The file that contains the master key. `None`: the cluster stores one itself.
@@ -175,6 +177,7 @@ impl Default for ApiConfig {
             session_key: None,
             presigned_v2: true,
             tls: None,
+            tls_flags: "",
             further_certificates: Vec::new(),
             disks: HostDisks::default(),
             limits: ApiLimits::default(),

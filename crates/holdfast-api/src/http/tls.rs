@@ -179,6 +179,11 @@ impl TlsReloader {
         CertificateValidity::of(self.first.current().cert.first()?)
     }
 
+    /// Whether a client that asks for this host gets a certificate that names it.
+    pub(crate) fn covers(&self, host: &str) -> bool {
+        ServerName::try_from(host).is_ok_and(|name| self.pairs().any(|pair| covers(&pair.current(), &name)))
+    }
+
     fn pairs(&self) -> impl Iterator<Item = &Arc<KeyPair>> {
         std::iter::once(&self.first).chain(&self.further)
     }

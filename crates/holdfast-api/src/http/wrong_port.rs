@@ -14,6 +14,7 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderName, Method, Request, Uri};
 
 use super::ApiConfig;
+use super::proxy::forwarded_tls;
 
 /// The port that a client should have used.
 pub(crate) struct OtherPort {
@@ -43,8 +44,8 @@ impl OtherPort {
     }
 
     /// Returns the URL of the port. It prefers the host that the client used, because a container
-    /// advertises a name that only containers resolve. If the advertised port differs from the bound one,
-    /// there is a proxy or a port mapping, and the advertised URL is kept.
+    /// advertises a name that only containers resolve. If the advertised port or scheme differs from the bound
+    /// one, there is a proxy or a port mapping, and the advertised URL is kept.
     pub(crate) fn url(&self, headers: &HeaderMap, uri: &Uri) -> String {
         let Self {
             advertised,
@@ -52,7 +53,8 @@ impl OtherPort {
             scheme,
             takes_ipv4,
         } = self;
-        let is_direct = advertised.is_empty() || advertised.ends_with(&format!(":{port}"));
+        let has_tls_proxy = *scheme == "http" && advertised.starts_with("https:");
+        let is_direct = advertised.is_empty() || (advertised.ends_with(&format!(":{port}")) && !has_tls_proxy);
         // Falls back to the URI's host, because HTTP/2 has no `Host` header.
         let authority = header(headers, HOST).parse::<Authority>().ok();
         match authority.as_ref().or(uri.authority()).map(Authority::host) {
@@ -85,16 +87,17 @@ impl OtherPort {
         Some(response.map(|document| if is_head { Body::empty() } else { document.into() }))
     }
 
-    /// Redirects a browser that opens the S3 port to the console.
+    /// Redirects a browser that opens the S3 port to the console, unless it would leave TLS and sign in without it.
     pub(crate) fn redirect_browser<B>(&self, request: &Request<B>) -> Option<Response> {
         let is_browser = matches!(request.uri().path(), "/" | "/console" | "/console/")
             && request.method() == Method::GET
             && request.uri().query().is_none()
             && !request.headers().contains_key(AUTHORIZATION)
             && header(request.headers(), ACCEPT).starts_with("text/html");
-        is_browser.then(|| {
-            Redirect::temporary(&format!("{}/console/", self.url(request.headers(), request.uri()))).into_response()
-        })
+        let url = is_browser.then(|| self.url(request.headers(), request.uri()))?;
+        // The header needs no trusted proxy here, because a forged one only costs its sender the redirect.
+        let leaves_tls = url.starts_with("http:") && forwarded_tls(request.headers()) == Some(true);
+        (!leaves_tls).then(|| Redirect::temporary(&format!("{url}/console/")).into_response())
     }
 }
 

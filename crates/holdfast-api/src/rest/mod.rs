@@ -96,6 +96,8 @@ pub(crate) struct RestState {
     /// The S3 port, if links use the host name of the request that asks for them.
     link_port: Option<OtherPort>,
     website_hosts: WebsiteHosts,
+    tls: Option<TlsReloader>,
+    tls_flags: &'static str,
     watch: ClusterWatch,
     orphans: OrphanGauge,
     authenticator: Arc<RestAuthenticator>,
@@ -111,6 +113,8 @@ impl RestState {
             s3_advertise: config.s3_advertise.clone(),
             link_port: config.links_follow_request.then(|| OtherPort::s3(config)),
             website_hosts: config.website_hosts.clone(),
+            tls: tls.clone(),
+            tls_flags: config.tls_flags,
             orphans: OrphanGauge::default(),
             authenticator: Arc::clone(&authenticator),
             watch: ClusterWatch::begin(

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use holdfast_client::connection::leaves_tls;
 use holdfast_client::field;
 use holdfast_client::types::cluster::MemberJson;
 use holdfast_terminal::connection::S3Args;
 use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::print::note;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
@@ -14,10 +16,13 @@ use crate::commands::cluster::{self, sentence_of};
 
 /// Connects the shell to the node at `address`. If that cannot be reached, the session keeps its present node.
 pub async fn connect(session: &mut Session, address: &str) -> Result<Reply, Failure> {
-    let url = if address.contains("://") {
-        address.to_owned()
+    // An address without a scheme keeps the TLS of the session.
+    let before = session.rest.endpoints().unwrap_or_default();
+    let plain = with_scheme(address, "http://");
+    let url = if leaves_tls(&before, &plain) {
+        with_scheme(address, "https://")
     } else {
-        format!("http://{address}")
+        plain
     };
     let mut rest = session.rest.clone();
     rest.to.rest_endpoint = Some(url.clone());
@@ -26,10 +31,16 @@ pub async fn connect(session: &mut Session, address: &str) -> Result<Reply, Fail
     let own = members.iter().find(|member| member.is_self);
     session.rest = rest;
     if let Some(s3) = own.map(|own| &own.s3).filter(|s3| !s3.is_empty()) {
-        session.s3 = S3Args {
-            endpoint: Some(with_scheme(s3, &url)),
-            ..session.s3.clone()
-        };
+        if leaves_tls(&session.rest.endpoints()?, s3) {
+            note(format_args!(
+                "warning: this node advertises S3 without TLS, at {s3}, so objects keep going to the shell's --endpoint"
+            ));
+        } else {
+            session.s3 = S3Args {
+                endpoint: Some(with_scheme(s3, &url)),
+                ..session.s3.clone()
+            };
+        }
     }
     session.node = Some(name(node).to_owned());
     let (id, role) = (&node.id, field!(view.role).if_sent().map_or("node", |role| &**role));

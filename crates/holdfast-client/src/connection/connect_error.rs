@@ -9,6 +9,9 @@ use crate::error::{Changes, Error, ErrorKind};
 const CHECK_NODES_RUN: &str = "check that the nodes run (`systemctl status holdfast`, or `holdfast dev status --data DIR`), and that the endpoint is \
                                right. A node that refuses to start logs the next step, such as `holdfast salvage` for a damaged store";
 
+/// Begins the cause of a request that was not repeated at the plain address to which it was redirected.
+pub(super) const PLAIN_REDIRECT: &str = "it redirects to plain HTTP, at";
+
 /// Why a request got no HTTP response.
 #[derive(Debug)]
 pub enum ConnectError {
@@ -47,6 +50,10 @@ impl ConnectError {
         };
         let (what, advice) = match scheme_problem(&cause).or_else(|| certificate_problem(tls_fault?)) {
             Some(explained) => explained,
+            None if cause.contains(PLAIN_REDIRECT) => (
+                "the request would leave TLS",
+                "correct the proxy that redirects, or name the http:// endpoint if the network is trusted",
+            ),
             None if is_late => (
                 "no answer in time",
                 "check with `holdfast cluster status` whether the node is up",

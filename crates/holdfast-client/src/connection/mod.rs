@@ -3,6 +3,9 @@
 //! With several endpoints, a client goes on with the next when one does not answer. It ignores
 //! proxies from the environment: the nodes are often on loopback, and a forgotten `HTTP_PROXY`
 //! would send signed requests elsewhere.
+//!
+//! A client whose endpoints all use TLS sends nothing in plain HTTP: not to an address that the cluster advertises
+//! ([`leaves_tls`]), and not after a redirect.
 
 pub(crate) mod body_upload;
 pub(crate) mod connect_error;
@@ -11,6 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_remote::http_client::{SystemAuthorities, trusting};
+use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Certificate, Client, ClientBuilder};
 
 use crate::error::Error;
@@ -153,6 +157,7 @@ impl Endpoints {
     fn build(&self, builder: ClientBuilder) -> Result<Client, Error> {
         let builder = builder
             .no_proxy()
+            .redirect(Policy::custom(follow_within_tls))
             .http1_only()
             .tcp_nodelay(true)
             .connect_timeout(Duration::from_secs(3))
@@ -169,11 +174,29 @@ impl Endpoints {
     }
 }
 
+/// Whether `found`, an address that the cluster has named, is plain HTTP although all `given` endpoints use TLS.
+#[doc(hidden)]
+pub fn leaves_tls(given: &[Url], found: &str) -> bool {
+    let is_plain = |url: &Url| url.scheme() == "http";
+    !given.is_empty() && !given.iter().any(is_plain) && Url::parse(found).is_ok_and(|url| is_plain(&url))
+}
+
+/// Holdfast redirects no request of these clients, but a proxy may. A redirect repeats the signature and the body.
+fn follow_within_tls(attempt: Attempt<'_>) -> Action {
+    let (previous, next) = (attempt.previous(), attempt.url());
+    if leaves_tls(&previous[previous.len().saturating_sub(1)..], next.as_str()) {
+        let origin = next.origin().ascii_serialization();
+        return attempt.error(format!("{} {origin}", connect_error::PLAIN_REDIRECT));
+    }
+    Policy::default().redirect(attempt)
+}
+
 /// An HTTP client that accepts any certificate, for a node on this machine: certificates are hardly
 /// ever made out for loopback. Its requests must hold no secret.
 pub fn unverified_http(timeout: Duration) -> Result<Client, Error> {
     let builder = Client::builder()
         .no_proxy()
+        .redirect(Policy::custom(follow_within_tls))
         .http1_only()
         .timeout(timeout)
         .tls_certs_only([])

@@ -194,6 +194,10 @@ impl S3Client {
         })
     }
 
+    pub(crate) fn endpoint_urls(&self) -> &[Url] {
+        &self.endpoints
+    }
+
     /// Returns a client on the same connections that sends `conditions`, headers such as `if-match`, with each request
     /// that replaces or deletes an object.
     #[must_use]

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-use crate::connection::{Credentials, Endpoints};
+use crate::connection::{Credentials, Endpoints, Url, leaves_tls};
 use crate::error::Error;
 use crate::s3::S3Client;
 use crate::transfer::checked_file::CheckedFile;
@@ -70,9 +70,11 @@ impl TransferClient {
     }
 
     /// Enables direct transfers of large files to and from their nodes, which the client finds through the REST
-    /// endpoints `rest`.
+    /// endpoints `rest`. They stay off if one of those is plain HTTP, while all S3 endpoints use TLS.
     pub fn with_direct(mut self, rest: &Endpoints, credentials: Credentials) -> Result<Self, Error> {
-        self.direct = Some(Arc::new(DirectTransfer::new(rest, credentials)?));
+        let direct = DirectTransfer::new(rest, credentials)?;
+        let is_exposed = |url: &Url| leaves_tls(self.s3.endpoint_urls(), url.as_str());
+        self.direct = (!rest.urls().iter().any(is_exposed)).then(|| Arc::new(direct));
         Ok(self)
     }
 

@@ -292,6 +292,7 @@ pub struct MaintenanceState {
 /// What a new node needs to join
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = JoinToken))]
 pub struct JoinInvitation {
     pub status: Success,
     /// For `holdfast server --token`

@@ -84,6 +84,7 @@ pub fn finding_kinds() -> Object {
         "disk_size_unknown",
         "garbage_backlog",
         "certificate_expiring",
+        "plain_http",
         "unsafe_no_sync",
         "versions_differ",
         "repairing",

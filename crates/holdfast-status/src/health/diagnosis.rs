@@ -278,6 +278,7 @@ const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
         Kind::WitnessLow => "Without room on the witness, large writes fail while a server is away.",
         Kind::WitnessSharesHost => "Losing that host would stop requests, and may lose writes.",
         Kind::SecondCopyMissing => "An object with a single copy is lost with its disk.",
+        Kind::PlainHttp => "Others on the network can read what clients exchange with those nodes.",
         Kind::UnsafeNoSync => "Clients rely on writes that may not last.",
         Kind::VersionsDiffer => "New features wait until the upgrade is finished.",
         _ => return None,

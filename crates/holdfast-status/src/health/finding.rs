@@ -100,6 +100,7 @@ pub enum FindingKind {
     DiskSizeUnknown,
     GarbageBacklog,
     CertificateExpiring,
+    PlainHttp,
     UnsafeNoSync,
     VersionsDiffer,
     Repairing,
@@ -169,6 +170,7 @@ impl FindingKind {
         Self::DiskSizeUnknown,
         Self::GarbageBacklog,
         Self::CertificateExpiring,
+        Self::PlainHttp,
         Self::UnsafeNoSync,
         Self::VersionsDiffer,
         Self::Repairing,
@@ -229,6 +231,7 @@ impl FindingKind {
             Self::DiskSizeUnknown => "disk_size_unknown",
             Self::GarbageBacklog => "garbage_backlog",
             Self::CertificateExpiring => "certificate_expiring",
+            Self::PlainHttp => "plain_http",
             Self::UnsafeNoSync => "unsafe_no_sync",
             Self::VersionsDiffer => "versions_differ",
             Self::Repairing => "repairing",
@@ -311,6 +314,7 @@ impl FindingKind {
             Self::DiskSizeUnknown => "Free disk space is unknown.",
             Self::GarbageBacklog => "Deleted data is piling up.",
             Self::CertificateExpiring => "A certificate expires soon.",
+            Self::PlainHttp => "Not all nodes use TLS.",
             Self::UnsafeNoSync => "Writes are not synced.",
             Self::VersionsDiffer => "An upgrade is unfinished.",
             Self::Repairing => "A repair is under way.",
@@ -339,6 +343,7 @@ impl FindingKind {
                 | Self::PolicyUnenforced
                 | Self::KeyOutsideVault
                 | Self::PastKeyExpiring
+                | Self::PlainHttp
                 | Self::Converting
                 | Self::DiskLow
                 | Self::DiskSizeUnknown
@@ -477,6 +482,7 @@ impl FindingKind {
             Self::CertificateExpiring => {
                 "less than 14 days, and less than a quarter of the certificate's life, are left"
             }
+            Self::PlainHttp => "some nodes serve plain HTTP, while others serve [TLS](deploy.md#tls)",
             Self::UnsafeNoSync => "a power cut loses writes",
             Self::VersionsDiffer => "members run different releases",
             Self::Repairing => "a repair is running, or damaged copies are being restored",

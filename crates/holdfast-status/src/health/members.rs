@@ -43,6 +43,7 @@ impl ClusterHealth<'_> {
             self.low_disks(),
             self.unknown_sizes(),
             self.no_sync(),
+            self.plain_http(),
             self.versions(),
             self.repairing(),
             self.space_held(),
@@ -347,6 +348,21 @@ impl ClusterHealth<'_> {
             .iter()
             .filter_map(|(validity, names)| certificate_finding(&join_names(names), *validity, self.now_ms))
             .collect()
+    }
+
+    /// Reports the members that serve plain HTTP while others have a certificate. A member that advertises only
+    /// `https` has a proxy that ends TLS.
+    fn plain_http(&self) -> Option<HealthFinding> {
+        self.reporting().find(|(_, report)| report.certificate.is_some())?;
+        let names = self.names_up(|member| {
+            let lacks_certificate = (self.reports.get(&member.id)).is_some_and(|report| report.certificate.is_none());
+            lacks_certificate && (member.s3.starts_with("http:") || member.rest.starts_with("http:"))
+        });
+        let text = format!(
+            "Clients reach {} by plain HTTP, although other nodes serve TLS.",
+            join_names(&names)
+        );
+        (!names.is_empty()).then_some(FindingKind::PlainHttp.says(text))
     }
 
     fn no_sync(&self) -> Option<HealthFinding> {

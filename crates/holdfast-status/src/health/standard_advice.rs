@@ -138,6 +138,7 @@ impl FindingKind {
                  `holdfast_dead_bodies_overdue` or `holdfast_dead_bytes_overdue` still grows, delete more slowly or \
                  use faster disks"
             }
+            Self::PlainHttp => "restart those nodes with --tls-auto, or with --tls-cert and --tls-key, like the others",
             Self::UnsafeNoSync => "remove --unsafe-no-sync and restart the server",
             Self::VersionsDiffer => {
                 "finish the upgrade, one machine at a time; `holdfast cluster members` has the versions"

@@ -160,6 +160,15 @@ impl ServerConfig {
         self.is_s3_host_guessed && (self.provisioning.has_private_host_name || is_in_container())
     }
 
+    /// The flags that a printed command needs, so that the node which it starts serves TLS as this one does.
+    pub const fn tls_flags(&self) -> &'static str {
+        match self.tls {
+            Some(_) if self.tls_auto => "--tls-auto",
+            Some(_) => "--tls-cert FILE --tls-key FILE",
+            None => "",
+        }
+    }
+
     pub fn console_url(&self) -> String {
         format!("{}/console/", self.rest_advertise.trim_end_matches('/'))
     }

@@ -31,6 +31,7 @@ pub fn run(args: GatewayArgs, variable_warnings: Vec<String>) -> Result<(), Fail
     let mut config = config::resolve(args.settings().read_secret_files(&mut warnings)?)?;
     config.warnings.extend(warnings);
     config.warnings.extend(variable_warnings);
+    config.warnings.extend(plain_http_warning(&config));
     let seeds = Seeds::parse(&args.via, NODE_PORT).map_err(|error| {
         Failure::usage(
             format!("--via: {error}"),
@@ -39,6 +40,18 @@ pub fn run(args: GatewayArgs, variable_warnings: Vec<String>) -> Result<(), Fail
     })?;
     service::run(config, async |config, limits| {
         run_gateway(&args, config, limits, seeds).await
+    })
+}
+
+/// A gateway knows nothing of the nodes' TLS, and their status knows nothing of its own, so only it can warn.
+fn plain_http_warning(config: &ServerConfig) -> Option<String> {
+    let is_plain = config.tls.is_none() && config.s3_advertise.starts_with("http:");
+    let is_exposed = !config.s3_bind.ip().is_loopback() && config.secrets_without_tls != Some(true);
+    let expects_tls = std::env::var_os("HOLDFAST_TLS_AUTO").is_some_and(|value| value == "true");
+    (is_plain && (is_exposed || expects_tls)).then(|| {
+        "this gateway serves plain HTTP, even if the nodes have TLS, and HOLDFAST_TLS_AUTO does not apply to it: add \
+         --tls-cert and --tls-key, or --secrets-without-tls on a network that you trust"
+            .to_owned()
     })
 }
 

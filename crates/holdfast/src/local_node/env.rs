@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
-use holdfast_client::connection::Credentials;
+use holdfast_client::connection::{Credentials, Url, leaves_tls};
 use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::cluster::MemberJson;
 use holdfast_terminal::failure::Failure;
-use holdfast_terminal::print::Printer;
+use holdfast_terminal::print::{Printer, note};
 use serde_json::{Value, json};
 
 use crate::local_node::find;
@@ -31,8 +31,17 @@ pub struct EnvArgs {
 }
 
 /// The distinct endpoints of these members, separated by commas. The disks of a machine share its S3 endpoint.
+/// If this node advertises TLS, plain endpoints are left out, because a client would fail over to them without a word.
 pub(super) fn endpoint_list(first: Option<&str>, members: &[MemberJson], of: fn(&MemberJson) -> &str) -> String {
-    let (all, mut seen) = (first.into_iter().chain(members.iter().map(of)), BTreeSet::new());
+    let own = members.iter().filter(|member| member.is_self);
+    let own = Vec::from_iter(own.filter_map(|member| Url::parse(of(member)).ok()));
+    let (plain, kept): (Vec<_>, Vec<_>) = members.iter().map(of).partition(|url| leaves_tls(&own, url));
+    for url in BTreeSet::from_iter(plain) {
+        note(format_args!(
+            "warning: {url} is left out, because it has no TLS; see `holdfast cluster status`"
+        ));
+    }
+    let (all, mut seen) = (first.into_iter().chain(kept), BTreeSet::new());
     Vec::from_iter(all.filter(|endpoint| !endpoint.is_empty() && seen.insert(*endpoint))).join(",")
 }
 

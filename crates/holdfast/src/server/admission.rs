@@ -83,10 +83,12 @@ pub fn log_how_to_join(config: &ServerConfig, data_dir: &DataDir, members: u32) 
             } else {
                 " --bind :: --advertise HOST"
             };
+            let flags = format!("--token TOKEN {}", config.tls_flags());
+            let flags = flags.trim_end();
             info!(
                 members, token_file = %token_file.display(),
                 "founding a cluster: waiting for the other nodes. Start each with: holdfast server --join {own} \
-                 --token TOKEN{reachable}"
+                 {flags}{reachable}"
             );
         }
     }

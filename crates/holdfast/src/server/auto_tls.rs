@@ -51,9 +51,12 @@ fn hosts(config: &ServerConfig) -> Vec<String> {
     let advertised = advertised.filter_map(|url| Some(Url::parse(url).ok()?.host_str()?.replace(['[', ']'], "")));
     let bound = [config.s3_bind.ip(), config.rest_bind.ip()].into_iter();
     let domains = config.base_domains.iter().filter_map(|domain| domain.split(':').next());
+    let websites = &config.website_hosts;
     let mut hosts: Vec<String> = advertised
         .chain(bound.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string()))
         .chain(domains.flat_map(|domain| [domain.to_owned(), format!("*.{domain}")]))
+        .chain(websites.domains.iter().map(|domain| format!("*.{domain}")))
+        .chain(websites.names.iter().filter(|name| *name != "*").cloned())
         .chain(["localhost", "127.0.0.1", "::1"].map(str::to_owned))
         .collect();
     hosts.sort();

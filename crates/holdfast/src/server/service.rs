@@ -118,6 +118,7 @@ pub fn api_config(
         root_key_id: Some(root_key_id),
         has_minio_root: config.provisioning.follows_root_secret,
         tls: config.tls.clone(),
+        tls_flags: config.tls_flags(),
         further_certificates: further
             .map(|(certificate, key)| TlsFiles { certificate, key })
             .collect(),

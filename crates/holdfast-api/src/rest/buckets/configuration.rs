@@ -90,14 +90,27 @@ async fn store(
 
 fn answer(app: &RestState, bucket: &Bucket, kind: &ConfigurationKind, stored: Option<&str>) -> ConfigurationAnswer {
     let website = stored.filter(|_| kind.name == WEBSITE.name);
+    let url = website.and_then(|_| app.website_hosts.url(&bucket.name, &app.s3_advertise));
+    let mut warnings = stored.map(|stored| kind.warnings(stored)).unwrap_or_default();
+    warnings.extend(url.as_deref().and_then(|url| certificate_warning(app, url)));
     Ok(SortedJson(ConfigurationJson {
         status: Success::Success,
         configuration: stored.map(|stored| kind.json_of(stored)).transpose()?,
-        url: website.and_then(|_| app.website_hosts.url(&bucket.name, &app.s3_advertise)),
+        url,
         public: access::has_public_policy(&app.backend, bucket),
-        warnings: stored.map(|stored| kind.warnings(stored)).unwrap_or_default(),
+        warnings,
         backlog: None,
     }))
+}
+
+/// Warns if this server has TLS, but no certificate for the host of a website.
+fn certificate_warning(app: &RestState, website_url: &str) -> Option<String> {
+    let (tls, url) = (app.tls.as_ref()?, website_url.parse::<http::Uri>().ok()?);
+    let host = url.host().filter(|host| !tls.covers(host))?;
+    Some(format!(
+        "the certificate of this server does not cover {host}, so browsers refuse the website. Add that name to the \
+         certificate. With --tls-auto, name the bucket like its host, and add that with --website-host"
+    ))
 }
 
 /// Get a configuration of a bucket

@@ -14,6 +14,8 @@ use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::Printer;
 use serde_json::{Value, json};
 
+use crate::commands::cluster::member_endpoints::advertised_endpoint;
+
 /// List, recover or discard objects whose bucket is deleted
 ///
 /// A node that is cut off may take an object while other nodes delete its bucket. Such an orphan is
@@ -66,7 +68,7 @@ async fn buckets_with_orphans(rest: &RestClient, args: &RestArgs) -> Result<BTre
     let others = cluster.members.iter().filter(|member| member.id != first.node.id);
     let ask = async |member: &MemberJson| {
         let answer = args
-            .client_at(Vec::from_iter(member.rest.parse().ok()))?
+            .client_at(Vec::from_iter(advertised_endpoint(args, &cluster, member)?))?
             .orphan_counts()
             .await;
         answer.map_err(|error| {

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast_client::connection::Url;
+use holdfast_client::connection::{Url, leaves_tls};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::{ClusterJson, MemberJson};
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::note;
 use tokio::time::timeout;
 
 /// The timeout for a request to one member. Only a frozen node takes longer.
@@ -15,27 +16,59 @@ pub const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 pub struct MemberEndpoints<'a> {
     args: &'a RestArgs,
+    cluster: &'a ClusterJson,
     /// The endpoints that the user gave, each with the id of the node that answers there.
     given: Vec<(String, Url)>,
 }
 
 impl<'a> MemberEndpoints<'a> {
-    pub async fn find(args: &'a RestArgs, cluster: &ClusterJson) -> Result<Self, Failure> {
+    pub async fn find(args: &'a RestArgs, cluster: &'a ClusterJson) -> Result<Self, Failure> {
         let asked = args.endpoints()?.into_iter().map(|endpoint| node_at(args, endpoint));
         let answered = join_all(asked).await.into_iter().flatten();
         let given = answered
             .filter(|(id, endpoint)| !may_be_shared(cluster, id, endpoint))
             .collect();
-        Ok(Self { args, given })
+        Ok(Self { args, cluster, given })
     }
 
     /// A REST client for one member. Prefers an endpoint that the user gave, as the advertised one may be unreachable.
     pub fn client_of(&self, member: &MemberJson) -> Result<Option<RestClient>, Failure> {
         let given = self.given.iter().find(|(id, _)| *id == member.id);
-        let advertised = || Url::parse(&member.rest).ok();
-        let endpoint = given.map(|(_, endpoint)| endpoint.clone()).or_else(advertised);
+        let endpoint = match given {
+            Some((_, endpoint)) => Some(endpoint.clone()),
+            None => advertised_endpoint(self.args, self.cluster, member)?,
+        };
         endpoint.map(|endpoint| self.args.client_at(vec![endpoint])).transpose()
     }
+}
+
+/// The REST endpoint that a member advertises. A command that was given only TLS refuses a plain one.
+///
+/// The exception is a cluster behind a proxy that ends TLS, whose members can only be reached one by one in plain HTTP.
+/// The command then warns, and sends a signature but no secret.
+pub fn advertised_endpoint(
+    args: &RestArgs,
+    cluster: &ClusterJson,
+    member: &MemberJson,
+) -> Result<Option<Url>, Failure> {
+    let (name, rest) = (&member.name, &member.rest);
+    if leaves_tls(&args.endpoints()?, rest) {
+        if !member.up {
+            return Ok(None);
+        }
+        let is_behind_proxy = !cluster.members.iter().any(|one| one.rest.starts_with("https:"));
+        if !is_behind_proxy || args.to.send_admin_token {
+            return Err(Failure::usage(
+                format!("{name} serves plain HTTP at {rest}, and this command was given only endpoints with TLS"),
+                format!("restart {name} with TLS, or add {rest} to --rest-endpoints if the network is trusted"),
+            ));
+        }
+        note(format_args!(
+            "warning: {name} is asked without TLS, at {rest}; to avoid that, add an https:// endpoint of each node to \
+             --rest-endpoints"
+        ));
+    }
+    Ok(Url::parse(rest).ok())
 }
 
 /// Whether another worker may answer the next request to the endpoint at which this member has answered (rule K4).

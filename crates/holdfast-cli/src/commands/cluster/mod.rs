@@ -6,7 +6,7 @@ mod join_token;
 pub mod layout;
 pub mod locate;
 mod maintenance;
-mod member_endpoints;
+pub mod member_endpoints;
 mod rename_host;
 pub mod repair;
 mod space;

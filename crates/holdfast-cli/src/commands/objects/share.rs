@@ -4,6 +4,7 @@
 
 use clap::Args;
 use holdfast_client::HfUri;
+use holdfast_client::connection::leaves_tls;
 use holdfast_client::rest::{Authentication, RestClient};
 use holdfast_terminal::connection::{RestArgs, RestEndpointArgs, S3Args, with_trust};
 use holdfast_terminal::failure::Failure;
@@ -55,6 +56,12 @@ pub async fn run(args: ShareArgs, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     out.line(&link.url, || link.json().clone())?;
     out.finish()?;
+    if leaves_tls(endpoints.urls(), &link.url) {
+        note(
+            "warning: the link is plain HTTP, so others on the network can read it and the object; behind a proxy, \
+             start the nodes with --s3-advertise https://HOST",
+        );
+    }
     if !json {
         let (until, signer) = (short_date(&link.until), &link.signed_by);
         note(format!(

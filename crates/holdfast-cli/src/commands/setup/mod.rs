@@ -296,6 +296,19 @@ impl MachineSetup {
     }
 
     fn warn_of_risks(&self, archive: &str, mut members: Vec<String>) {
+        let endpoints = format!("{},{}", self.cluster.s3_endpoints, self.cluster.rest_endpoints);
+        let plain = endpoints
+            .split(',')
+            .map(str::trim)
+            .filter(|url| url.starts_with("http:"));
+        let plain = Vec::from_iter(plain.map(str::to_owned));
+        if !plain.is_empty() && endpoints.contains("https:") {
+            note(format_args!(
+                "warning: the shell and the backup will use {} without TLS; to avoid that, name only https:// \
+                 endpoints in --endpoints and --rest-endpoints",
+                some_of(&plain)
+            ));
+        }
         members.retain(|name| !self.identities().join(name).join("identity").exists());
         if !members.is_empty() {
             note(format_args!(

@@ -2,12 +2,15 @@
 //!
 //! Nodes are ranked by expected completion time, from their requests in flight and their speed so far. A node that
 //! failed is skipped for a while, and for longer after each failure, unless all other nodes have failed, too.
+//! A client with TLS never chooses a node that advertises plain HTTP. Any other node can send or take its parts.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use reqwest::{Client, Url};
+
+use crate::connection::leaves_tls;
 
 /// How long a node is skipped after its first failure. The time doubles with each further one.
 const SKIP_FOR: Duration = Duration::from_secs(5);
@@ -20,6 +23,7 @@ pub struct NodeRanking {
     /// The endpoints that the user named. They are a fallback in case this client cannot reach the addresses that nodes
     /// advertise.
     named: Vec<DataNode>,
+    named_urls: Vec<Url>,
     stats: Mutex<BTreeMap<String, NodeStats>>,
 }
 
@@ -57,6 +61,7 @@ impl NodeRanking {
         Self {
             http,
             named: named.iter().map(peer).collect(),
+            named_urls: named.to_vec(),
             stats: Mutex::default(),
         }
     }
@@ -76,7 +81,7 @@ impl NodeRanking {
         ranked_nodes.retain(|peer| {
             let is_new = !peer.rest.is_empty() && !seen.contains(&peer.rest);
             seen.push(peer.rest.clone());
-            is_new
+            is_new && !leaves_tls(&self.named_urls, &peer.rest)
         });
         // Moves nodes that failed recently to the end of the ranking.
         let stats = self.stats.lock();

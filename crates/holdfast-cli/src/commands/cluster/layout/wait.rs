@@ -4,7 +4,7 @@
 use std::io::{IsTerminal, stderr};
 use std::time::{Duration, Instant};
 
-use holdfast_client::connection::Url;
+use holdfast_client::connection::{Url, leaves_tls};
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::layout::{ChangePhase, LayoutStatus};
 use holdfast_client::types::recovery::Diagnosis;
@@ -50,11 +50,10 @@ pub async fn until(
 
 /// The endpoints of the command line, followed by those of the members.
 fn endpoints(args: &RestArgs, known: &LayoutStatus) -> Result<Vec<Url>, Failure> {
-    let mut endpoints = args.endpoints()?;
-    let needs_tls = endpoints.iter().all(|endpoint| endpoint.scheme() == "https");
+    let given = args.endpoints()?;
     let advertised = known.members.iter().filter_map(|member| Url::parse(&member.rest).ok());
-    endpoints.extend(advertised.filter(|endpoint| !needs_tls || endpoint.scheme() == "https"));
-    Ok(endpoints)
+    let usable = advertised.filter(|endpoint| !leaves_tls(&given, endpoint.as_str()));
+    Ok(given.iter().cloned().chain(usable).collect())
 }
 
 /// The status's diagnosis after a change, if it is about damage. A change ends without what nobody can mend (rule U2).
