@@ -57,7 +57,25 @@ pub enum TlsError {
         /// The key file.
         path: PathBuf,
     },
-    /// Certificate and key do not match, or the key has an unknown type.
+    /// The first certificate of the file is not valid DER.
+    #[error("the certificate in {} is damaged", .path.display())]
+    DamagedCertificate {
+        /// The certificate file.
+        path: PathBuf,
+    },
+    /// The key belongs to a certificate of the file, but not to the first.
+    #[error("the server's own certificate is not the first in {}", .path.display())]
+    ChainOrder {
+        /// The certificate file.
+        path: PathBuf,
+    },
+    /// The key is damaged, or has a type or size that the TLS library refuses.
+    #[error("the key in {} is not RSA of 2048 to 8192 bits, ECDSA on P-256, P-384 or P-521, or Ed25519", .path.display())]
+    UnsupportedKey {
+        /// The key file.
+        path: PathBuf,
+    },
+    /// Certificate and key do not match.
     #[error("certificate and key cannot be used: {reason}")]
     Unusable {
         /// The TLS library's error.
@@ -71,12 +89,24 @@ impl TlsError {
     pub const fn advice(&self) -> &'static str {
         match self {
             Self::Read { .. } => "use a PEM file that this process's user can read",
-            Self::NoCertificate { .. } => "use a PEM file with a BEGIN CERTIFICATE line",
+            Self::NoCertificate { .. } => {
+                "use a PEM file with a BEGIN CERTIFICATE line; `openssl x509 -inform der -in CERT` converts a binary one"
+            }
+            Self::DamagedCertificate { .. } => {
+                "copy the file again, and check it with `openssl x509 -in CERT -noout -text`"
+            }
+            Self::ChainOrder { .. } => "put the server's certificate first, as with `cat SERVER.crt AUTHORITY.crt`",
+            Self::UnsupportedKey { .. } => {
+                "make a key with `openssl genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:3072`, and a certificate for it"
+            }
             Self::EncryptedKey { .. } => {
                 "decrypt it with `openssl pkey -in KEY -out PLAIN`, put the result in its place, and let only this \
                  process's user read that"
             }
-            Self::Unusable { .. } => "check that the certificate and the key belong together",
+            Self::Unusable { .. } => {
+                "check that the certificate and the key belong together: `openssl x509 -in CERT -noout -pubkey` and \
+                 `openssl pkey -in KEY -pubout` must print the same"
+            }
         }
     }
 }
@@ -297,8 +327,45 @@ fn parse(files: &TlsFiles, texts: &PemTexts) -> Result<Arc<CertifiedKey>, TlsErr
         });
     }
     let key = key.map_err(|error| unreadable(&files.key, &error))?;
-    let certified = CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider());
-    certified.map(Arc::new).map_err(|error| TlsError::Unusable {
-        reason: error.to_string(),
-    })
+    let key = aws_lc_rs::default_provider().key_provider.load_private_key(key);
+    let key = key.map_err(|_| TlsError::UnsupportedKey {
+        path: files.key.clone(),
+    })?;
+    let certified = CertifiedKey::new(chain, key);
+    check_pair(&certified, &files.certificate)?;
+    Ok(Arc::new(certified))
+}
+
+/// Checks that the first certificate has the key's public half. rustls's own check needs a certificate that it would
+/// accept as a client, but a server only sends the bytes, and OpenSSL's clients also accept one of version 1.
+fn check_pair(pair: &CertifiedKey, path: &Path) -> Result<(), TlsError> {
+    let Err(refusal) = pair.keys_match() else { return Ok(()) };
+    let Some(public) = pair.key.public_key() else {
+        return Ok(());
+    };
+    let has_key = |certificate: &CertificateDer<'_>| certificate.windows(public.len()).any(|part| *part == *public);
+    let path = path.to_owned();
+    if pair
+        .cert
+        .first()
+        .and_then(|first| CertificateValidity::of(first))
+        .is_none()
+    {
+        return Err(TlsError::DamagedCertificate { path });
+    }
+    match pair.cert.iter().position(has_key) {
+        Some(0) => {
+            warn!(
+                file = %path.display(), cause = %refusal,
+                advice = "issue it again with its host names: `openssl x509 -req -extfile <(echo subjectAltName=DNS:HOST)`",
+                "this certificate is served, but Holdfast's commands and other strict clients refuse it, because it has \
+                 version 1 or an unusual extension"
+            );
+            Ok(())
+        }
+        Some(_) => Err(TlsError::ChainOrder { path }),
+        None => Err(TlsError::Unusable {
+            reason: "the certificate was issued for another key".to_owned(),
+        }),
+    }
 }
