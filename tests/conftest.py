@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-PLUGINS = ("programs", "cluster", "stores", "site", "machine", "nats", "vault", "scripts", "summary")
+PLUGINS = ("programs", "cluster", "stores", "site", "machine", "servers", "nats", "vault", "scripts", "summary")
 pytest_plugins = [f"fixtures.{name}" for name in PLUGINS]
 pytest.register_assert_rewrite(*(f"fixtures.{name}" for name in ("comparison", "manual", "operations", "rack", "traffic", "witness")))
 

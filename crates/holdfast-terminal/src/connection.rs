@@ -11,6 +11,7 @@ use holdfast_client::rest::{Authentication, RestClient};
 use holdfast_client::s3::S3Client;
 
 use crate::failure::Failure;
+use crate::input::flags::{local_path, path_text_argument};
 use crate::input::{ca_bundle, root_key_file, secret_file};
 use crate::local_node::{LocalNode, has_token_flag, names_rest_endpoint};
 use crate::print::note;
@@ -130,6 +131,7 @@ pub struct RestEndpointArgs {
     #[arg(
         long,
         env = "HOLDFAST_ROOT_KEY_FILE",
+        value_parser = path_text_argument,
         value_name = "FILE",
         help_heading = "Connection"
     )]
@@ -230,7 +232,7 @@ impl RestUrlArgs {
     pub fn operator_client(&self, s3: &S3Args) -> Result<RestClient, Failure> {
         let variable = |name| present(std::env::var(name).ok().as_deref()).map(str::to_owned);
         let token = match (variable("HOLDFAST_ADMIN_TOKEN_FILE"), variable("HOLDFAST_ADMIN_TOKEN")) {
-            (Some(path), _) => secret_file::read(path.as_ref())?,
+            (Some(path), _) => secret_file::read(&local_path(path)?)?,
             // On a node's machine, prefers its root key, which is current, because its environment may still hold a
             // replaced admin token.
             (None, Some(token)) if LocalNode::in_environment().is_none() => token,
@@ -279,7 +281,9 @@ impl RestArgs {
             endpoint: None,
             endpoints: None,
             access_key: Some(key_id),
-            secret_key_from_file: secret_path.map(|path| secret_file::read(path.as_ref())).transpose()?,
+            secret_key_from_file: secret_path
+                .map(|path| secret_file::read(&local_path(path)?))
+                .transpose()?,
             secret_key: variable("AWS_SECRET_ACCESS_KEY"),
             session_token: variable("AWS_SESSION_TOKEN"),
             // Signs for a fixed region, because the REST port accepts any.

@@ -143,10 +143,18 @@ impl Failure {
 
     /// Prints the failure to standard error. A closed standard error is ignored.
     pub fn report(&self, as_json: bool) {
-        if *self == Self::already_reported(self.exit) {
-            return;
+        let text = self.text(as_json);
+        // Even an empty write takes the lock of standard error, which the thread of a stalled log may hold.
+        if !text.is_empty() {
+            let _ = io::stderr().write_all(text.as_bytes());
         }
-        let text = if as_json {
+    }
+
+    /// The text that [`Self::report`] prints. It is empty for a failure that was already reported.
+    pub fn text(&self, as_json: bool) -> String {
+        if *self == Self::already_reported(self.exit) {
+            String::new()
+        } else if as_json {
             let mut value = json!({ "error": self.what, "advice": self.advice, "state": self.changes.to_string() });
             if let Some(next) = &self.next {
                 value["next"] = json!(next);
@@ -154,8 +162,7 @@ impl Failure {
             format!("{}\n", escape_control_in_json(&value.to_string()))
         } else {
             format!("{self}\n")
-        };
-        let _ = io::stderr().write_all(text.as_bytes());
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 
 use clap::{Args, Command, Subcommand};
 use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::flags::empty_variables_note;
 use holdfast_terminal::local_node::LocalNode;
 use holdfast_terminal::runtime::client_runtime;
 
@@ -17,6 +18,7 @@ use crate::local_node::identity::{self, IdentityArgs};
 use crate::local_node::in_environment;
 use crate::minio::MinioArgs;
 use crate::salvage::{self, SalvageArgs};
+use crate::server::logging;
 use crate::{dev, gateway, launcher, minio};
 
 #[derive(Args, Debug)]
@@ -59,6 +61,16 @@ pub enum ServerCommand {
 impl ServerCommand {
     /// Runs the command. `program` defines the whole command line, from which a server learns which variables exist.
     pub fn run(self, json: bool, program: fn() -> Command) -> Result<(), Failure> {
+        let ended = self.dispatch(json, program).map_err(|mut failure| {
+            if let Some(note) = empty_variables_note(&program(), &format!("{} {}", failure.what, failure.advice)) {
+                failure.what = format!("{}; {note}", failure.what);
+            }
+            failure
+        });
+        logging::finish(ended, json)
+    }
+
+    fn dispatch(self, json: bool, program: fn() -> Command) -> Result<(), Failure> {
         let variable_warnings = || unknown_variables(&program());
         match self {
             Self::Server(line) => {

@@ -16,7 +16,8 @@ const NODE: &str = "\
 `holdfast server` takes each setting from the first of these that has it: the flag, the environment
 variable, the configuration file, the default. `--config` or `HOLDFAST_CONFIG` names the file, which
 is TOML; an unknown key in it is an error. [`deploy/holdfast.toml`](../../deploy/holdfast.toml) is a file
-to begin with.
+to begin with. An empty variable counts as unset. In the file, a list may also be one text with commas.
+A path may begin with `~/`, which is the home directory unless the path exists as it is written.
 
 `holdfast server --check …` [tries the settings out](../operate/deploy.md#check-the-settings). A node reads them when
 it starts. [Limits](limits.md) says what happens at each limit.

@@ -8,6 +8,7 @@ use holdfast_client::{HfUri, field};
 use holdfast_terminal::connection::RestUrlArgs;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::arguments::PathOrUri;
+use holdfast_terminal::input::flags::local_path;
 use serde_json::json;
 
 use super::key_value::{exists, holders, names_of};
@@ -38,7 +39,7 @@ pub async fn list(session: &Session, prefix: &str) -> Result<(), Failure> {
 
 pub async fn put(session: &Session, file: &str, key: Option<&str>) -> Result<(), Failure> {
     let to = session.object(key.map_or_else(|| last_name(file), Ok)?)?;
-    copy(session, PathOrUri::Path(file.into()), PathOrUri::Uri(to)).await
+    copy(session, PathOrUri::Path(local_path(file)?), PathOrUri::Uri(to)).await
 }
 
 /// Like `put`, but fails if the object does not exist.
@@ -47,13 +48,13 @@ pub async fn update(session: &Session, file: &str, key: Option<&str>) -> Result<
     if exists(&session.rest()?, &to).await?.is_none() {
         return Err(absent(&to));
     }
-    copy(session, PathOrUri::Path(file.into()), PathOrUri::Uri(to)).await
+    copy(session, PathOrUri::Path(local_path(file)?), PathOrUri::Uri(to)).await
 }
 
 pub async fn get(session: &Session, key: &str, file: Option<&str>) -> Result<(), Failure> {
     let from = session.object(key)?;
-    let file = file.map_or_else(|| last_name(key), Ok)?;
-    copy(session, PathOrUri::Uri(from), PathOrUri::Path(file.into())).await
+    let file = file.map_or_else(|| last_name(key).map(Into::into), local_path)?;
+    copy(session, PathOrUri::Uri(from), PathOrUri::Path(file)).await
 }
 
 fn absent(uri: &HfUri) -> Failure {

@@ -35,6 +35,7 @@ fn joining() -> JoinRequest {
     let key = generate_key().expect("key");
     JoinRequest {
         description: describe("joiner"),
+        node_bind: ([127, 0, 0, 1], 0).into(),
         credential: JoinCredential::Secret(SharedSecret::parse(SECRET).expect("a secret")),
         public_key: public_key(&key).expect("public key"),
         key,

@@ -70,6 +70,7 @@ fn joining(data: &Path, founder: SocketAddr, token: JoinToken, description: Node
         seeds: Seeds::parse(&founder.to_string(), 9002).expect("a seed"),
         credential: CredentialSource::Token(token),
         description,
+        node_bind: ([127, 0, 0, 1], 0).into(),
     }
 }
 

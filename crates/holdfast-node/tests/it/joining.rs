@@ -43,6 +43,7 @@ fn joins(data: &Path, name: &str, seeds: &str, credential: CredentialSource) -> 
         seeds: Seeds::parse(seeds, 9002).expect("seeds"),
         credential,
         description: describe(name, format!("127.0.0.1:{port}")),
+        node_bind: ([127, 0, 0, 1], 0).into(),
     }))
 }
 

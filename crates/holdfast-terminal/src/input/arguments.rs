@@ -7,6 +7,7 @@ use holdfast_client::uri::{SCHEMES, UriError};
 use holdfast_s3::model::names::{check_bucket_name, check_group_name, check_policy_name, check_user_name};
 
 use crate::input::byte_size::ByteSize;
+use crate::input::flags::path_argument;
 
 pub const OFF: &str = "off";
 
@@ -20,18 +21,18 @@ pub enum PathOrUri {
 }
 
 impl FromStr for PathOrUri {
-    type Err = UriError;
-    fn from_str(text: &str) -> Result<Self, UriError> {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
         if text == "-" {
             return Ok(Self::Stdio);
         }
         if SCHEMES.iter().any(|scheme| text.starts_with(scheme)) {
-            return text.parse().map(Self::Uri);
+            return text.parse().map(Self::Uri).map_err(|error: UriError| error.to_string());
         }
         if text.is_empty() {
-            return Err(UriError::Empty);
+            return Err(UriError::Empty.to_string());
         }
-        Ok(Self::Path(text.into()))
+        path_argument(text).map(Self::Path)
     }
 }
 

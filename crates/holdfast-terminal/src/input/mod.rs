@@ -4,6 +4,7 @@ pub mod arguments;
 pub mod byte_size;
 pub mod ca_bundle;
 pub mod duration;
+pub mod flags;
 pub mod identity_file;
 pub mod moment;
 pub mod policy_file;

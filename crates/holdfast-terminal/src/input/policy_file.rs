@@ -8,6 +8,7 @@ use holdfast_text::text_file;
 use serde_json::Value;
 
 use crate::failure::{Exit, Failure};
+use crate::input::flags::local_path;
 
 /// The longest policy file that is read: far more than any policy, but a wrong path must not fill the memory.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -47,7 +48,7 @@ pub fn text(path: &Path) -> Result<String, Failure> {
     let text = if path == Path::new("-") {
         text_file::read_from(std::io::stdin(), FILE_BYTES_MAX)
     } else {
-        text_file::read(path, FILE_BYTES_MAX)
+        text_file::read(&local_path(path)?, FILE_BYTES_MAX)
     };
     text.map_err(|error| {
         Failure::io(format!("{} cannot be read", path.display()), &error)

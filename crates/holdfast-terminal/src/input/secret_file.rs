@@ -10,6 +10,7 @@ use holdfast_text::escape::escape_control;
 use holdfast_text::text_file;
 
 use crate::failure::Failure;
+use crate::input::flags::path_argument;
 
 const FILE_BYTES_MAX: u64 = 4096;
 
@@ -61,9 +62,10 @@ fn read_argument_with(path: &str, allows_lines: bool) -> Result<String, String> 
     if path.is_empty() {
         return Ok(String::new());
     }
-    let secret = read_with(path.as_ref(), allows_lines)
+    let path = path_argument(path)?;
+    let secret = read_with(&path, allows_lines)
         .map_err(|failure| escape_control(&format!("{}; {}", failure.what, failure.advice)).into_owned())?;
-    if let Some(warning) = open_to_others(path.as_ref()) {
+    if let Some(warning) = open_to_others(&path) {
         let _ = writeln!(std::io::stderr(), "warning: {}", escape_control(&warning));
     }
     Ok(secret)

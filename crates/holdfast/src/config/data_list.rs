@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_core::layout::MEMBERS_MAX;
 use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::flags::local_path;
 use serde::{Deserialize, Deserializer};
 
 const DEFAULT_DIRECTORY: &str = "holdfast-data";
@@ -64,6 +65,7 @@ fn expand_all(values: &[PathBuf], exists: &dyn Fn(&Path) -> bool) -> Result<Vec<
             return Err(too_many());
         }
     }
+    let directories = directories.iter().map(local_path).collect::<Result<Vec<_>, _>>()?;
     check_distinct(&directories)?;
     Ok(directories)
 }

@@ -1,10 +1,14 @@
-//! Finds variables that do not mean what the operator thinks: misspelt ones, and those of a test
+//! Finds variables that do not mean what the operator thinks: misspelt ones, empty ones, and those of a test
 //! cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Command;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::flags::is_empty_variable;
 use holdfast_terminal::local_node::has_token_flag;
+
+use crate::config::NodeSettings;
 
 /// The variable that marks a test cluster's shell. Only the environment file of `holdfast dev` sets it.
 const DEV_VARIABLE: &str = "HOLDFAST_PIDS";
@@ -55,6 +59,51 @@ pub fn unknown_variables(program: &Command) -> Vec<String> {
         .collect()
 }
 
+/// Refuses to start a new node if an empty variable, taken as unset, would make it found a cluster by mistake.
+/// `is_new` says whether the directories that would be used hold no node.
+pub fn check_empty_variables(
+    settings: &NodeSettings,
+    has_file: bool,
+    is_new: impl Fn() -> bool,
+) -> Result<(), Failure> {
+    let (lacks_data, lacks_cluster) = (
+        settings.data.is_none(),
+        settings.found.or(settings.cluster_of).is_none(),
+    );
+    let in_working_directory = "would keep its data in the working directory";
+    let hazards = [
+        ("HOLDFAST_DATA", lacks_data, in_working_directory),
+        ("HOLDFAST_CONFIG", lacks_data && !has_file, in_working_directory),
+        (
+            "HOLDFAST_JOIN",
+            lacks_cluster && settings.join.is_none() && settings.token.is_some(),
+            "would found a cluster of its own, although it has a join token",
+        ),
+    ];
+    match hazards
+        .iter()
+        .find(|(name, applies, _)| *applies && is_empty_variable(name))
+    {
+        Some((name, _, outcome)) if is_new() => Err(Failure::usage(
+            format!("the variable {name} is empty, so this new node {outcome}"),
+            format!("give {name} a value, or remove the variable if that is meant"),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// A warning if an empty variable, taken as unset, leaves the master key on the disks that it should protect.
+pub fn empty_master_key_warning(settings: &NodeSettings) -> Option<String> {
+    let names = ["HOLDFAST_MASTER_KEY_FILE", "HOLDFAST_MASTER_KEY_VAULT"];
+    let name = names.into_iter().find(|name| is_empty_variable(name))?;
+    (settings.master_key_file.is_none() && settings.master_key_vault.is_none()).then(|| {
+        format!(
+            "the variable {name} is empty and counts as unset, so this server has no master key from outside the \
+             cluster's own disks: give it a value, or remove it"
+        )
+    })
+}
+
 fn collect_variables(command: &Command, names: &mut BTreeSet<String>) {
     names.extend(
         command
@@ -68,6 +117,6 @@ fn collect_variables(command: &Command, names: &mut BTreeSet<String>) {
 
 /// Whether this process has its admin token from the environment file of a test cluster.
 pub fn has_dev_token() -> bool {
-    let is_set = |name| std::env::var_os(name).is_some();
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     is_set(DEV_VARIABLE) && is_set("HOLDFAST_ADMIN_TOKEN") && !has_token_flag()
 }

@@ -2,7 +2,12 @@
 
 use std::path::Path;
 
+use clap::{Arg, Args, Command};
 use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::input::flags::{path_argument, takes_path};
+use serde::Deserialize;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue, Deserializer};
 
 use crate::config::NodeSettings;
 
@@ -29,26 +34,79 @@ struct FileError {
     problem: String,
 }
 
-fn parse(text: &str) -> Result<NodeSettings, FileError> {
-    toml::from_str(text).map_err(|error| {
-        let at = error.span().map_or(0, |span| span.start.min(text.len()));
-        let before = &text.as_bytes()[..at];
-        let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
+impl FileError {
+    /// The error for a problem at this byte offset of the file.
+    fn at(text: &str, offset: usize, mut problem: String) -> Self {
+        let line = text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
         let written = text.lines().nth(line - 1).unwrap_or_default();
         let key = written.split('=').next().unwrap_or_default().trim();
-        // Cuts off the parser's list of all valid keys, which would hide the wrong key.
-        let problem = error.message().split(", expected one of").next().unwrap_or_default();
-        let mut problem = problem.replace("unknown field", "unknown key");
         if written.contains(['“', '”', '‘', '’', '\u{A0}']) {
             problem.push_str("; replace the curly quotes or no-break spaces in that line by plain ones");
         }
         let is_named = key.is_empty() || problem.contains(&format!("`{key}`"));
-        FileError {
+        Self {
             line,
             key: (!is_named).then(|| key.to_owned()),
             problem,
         }
-    })
+    }
+}
+
+fn parse(text: &str) -> Result<NodeSettings, FileError> {
+    let explain = |error: toml::de::Error| {
+        let offset = error.span().map_or(0, |span| span.start);
+        FileError::at(text, offset, error.message().to_owned())
+    };
+    let mut table = DeTable::parse(text).map_err(explain)?;
+    let flags = NodeSettings::augment_args(Command::new("server"));
+    for (key, value) in table.get_mut().iter_mut() {
+        let name: &str = key.get_ref();
+        let read = match flags.get_arguments().find(|flag| flag.get_id() == name) {
+            Some(flag) => read_as_flag(flag, value),
+            None => Err(unknown_key(name, &flags)),
+        };
+        read.map_err(|problem| FileError::at(text, key.span().start, problem))?;
+    }
+    NodeSettings::deserialize(Deserializer::from(table)).map_err(explain)
+}
+
+/// Gives a value the meaning that it has in its flag: a list may be one text with commas, and a path may begin with `~`.
+fn read_as_flag(flag: &Arg, value: &mut Spanned<DeValue<'_>>) -> Result<(), String> {
+    let span = value.span();
+    let text_value = |text: &str| DeValue::String(text.to_owned().into());
+    let meant = match value.get_mut() {
+        DeValue::Array(items) if takes_path(flag) => {
+            return items.iter_mut().try_for_each(|item| read_as_flag(flag, item));
+        }
+        DeValue::String(text) if takes_path(flag) => text_value(&path_argument(&**text)?.to_string_lossy()),
+        DeValue::String(text) if flag.get_value_delimiter().is_some() => {
+            let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
+            DeValue::Array(items.map(|item| Spanned::new(span.clone(), text_value(item))).collect())
+        }
+        DeValue::Array(items) if flag.get_id() == "join" => {
+            let seeds: Option<Vec<&str>> = items.iter().map(|item| item.get_ref().as_str()).collect();
+            text_value(&seeds.ok_or("write each address in quotes")?.join(","))
+        }
+        _ => return Ok(()),
+    };
+    *value.get_mut() = meant;
+    Ok(())
+}
+
+/// Suggests the key that is nearest to an unknown one. People also write the name of its flag or its variable.
+fn unknown_key(key: &str, flags: &Command) -> String {
+    const EDITS_MAX: usize = 2;
+    let plain = key.to_ascii_lowercase().replace('-', "_");
+    let plain = plain.trim_start_matches('_').trim_start_matches("holdfast_");
+    let edits = |flag: &Arg| {
+        let names = [flag.get_id().as_str(), flag.get_long().unwrap_or_default()];
+        let [of_key, of_flag] = names.map(|name| strsim::damerau_levenshtein(plain, &name.replace('-', "_")));
+        of_key.min(of_flag)
+    };
+    match flags.get_arguments().min_by_key(|flag| edits(flag)) {
+        Some(flag) if edits(flag) <= EDITS_MAX => format!("unknown key `{key}`; did you mean {}?", flag.get_id()),
+        _ => format!("unknown key `{key}`"),
+    }
 }
 
 #[cfg(test)]

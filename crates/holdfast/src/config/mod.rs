@@ -210,6 +210,8 @@ pub fn gather(args: ServerArgs, mut warnings: Vec<String>, foreign: ForeignVaria
     if let [only] = &mut directories[..] {
         *only = volume::locate(only);
     }
+    let is_new = || !probe::answers_within(&directories, probe::TIMEOUT, volume::holds_node).any(|(_, holds)| holds);
+    environment::check_empty_variables(&settings, has_file, is_new)?;
     Ok(Sources::new(settings, directories, foreign_root, has_file, warnings))
 }
 

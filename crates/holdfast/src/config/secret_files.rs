@@ -3,7 +3,7 @@
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::secret_file;
 
-use crate::config::{NodeSettings, vault};
+use crate::config::{NodeSettings, environment, vault};
 
 impl NodeSettings {
     /// Sets each secret from its `…_file` setting, and warns of files that other users can read. Call this only once,
@@ -29,6 +29,7 @@ impl NodeSettings {
             ));
         }
         vault::check_ca(&self)?;
+        warnings.extend(environment::empty_master_key_warning(&self));
         let read_later = [
             &self.token_file,
             &self.cluster_secret_file,

@@ -2,8 +2,12 @@
 //!
 //! They are not refused, because earlier versions started with them (`docs/reference/compatibility.md`).
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
 
+use holdfast_text::local_path::LocalPath;
+use rustix::io::Errno;
+use rustix::net::{AddressFamily, SocketType, socket};
 use tracing::level_filters::LevelFilter;
 
 use crate::config::NodeSettings;
@@ -78,6 +82,40 @@ pub fn correct(settings: &mut NodeSettings) -> Vec<String> {
         );
     }
     warnings
+}
+
+/// Replaces `::` by `0.0.0.0` if the kernel has no IPv6, because both mean all interfaces.
+pub fn fall_back_to_ipv4(settings: &mut NodeSettings, warnings: &mut Vec<String>) {
+    let ports = [&mut settings.s3_bind, &mut settings.rest_bind, &mut settings.node_bind];
+    let is_wildcard = |ip: IpAddr| ip == Ipv6Addr::UNSPECIFIED;
+    let ports: Vec<&mut SocketAddr> = ports
+        .into_iter()
+        .flatten()
+        .filter(|port| is_wildcard(port.ip()))
+        .collect();
+    let bind = settings.bind.as_mut().filter(|ip| is_wildcard(**ip));
+    let lacks_ipv6 = || socket(AddressFamily::INET6, SocketType::STREAM, None).err() == Some(Errno::AFNOSUPPORT);
+    if (bind.is_none() && ports.is_empty()) || !lacks_ipv6() {
+        return;
+    }
+    if let Some(bind) = bind {
+        *bind = Ipv4Addr::UNSPECIFIED.into();
+    }
+    for port in ports {
+        port.set_ip(Ipv4Addr::UNSPECIFIED.into());
+    }
+    warnings
+        .push("this machine has no IPv6, so 0.0.0.0 is used instead of ::. Write that to end this warning".to_owned());
+}
+
+/// A warning if a store lies in a folder named `~`, which an earlier release has created for a path such as `~/store`.
+pub fn tilde_folder(directories: &[PathBuf]) -> Option<String> {
+    let directory = directories.iter().find(|path| LocalPath::is_in_tilde_folder(path))?;
+    Some(format!(
+        "{} lies in a folder named ~, and not in the home directory. Stop the node, move it there, and remove the empty \
+         folder with `rmdir ./~`",
+        std::path::absolute(directory).ok()?.display()
+    ))
 }
 
 /// The text without the scheme and the path of a URL.

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::print::Printer;
 use holdfast_terminal::random_text::random_text;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use holdfast_client::shell_quote::quote;
 
@@ -16,6 +16,7 @@ use crate::dev::cluster::{DevCluster, DevLock, DevState, make_dir};
 use crate::dev::readiness::ReadinessProbe;
 use crate::dev::start::StartedNode;
 use crate::dev::{StartArgs, certificate, env_file, start, stop};
+use crate::server::logging;
 
 const NODES: usize = 3;
 const PORT_BASE: u16 = 9000;
@@ -54,7 +55,7 @@ pub async fn run(args: StartArgs, json: bool) -> Result<(), Failure> {
 /// Prints a note for people on standard error, unless `--json` is given. Standard output is for programs.
 fn print_note(json: bool, text: std::fmt::Arguments<'_>) {
     if !json {
-        eprintln!("{text}");
+        logging::print(&format!("{text}\n"));
     }
 }
 
@@ -86,12 +87,18 @@ async fn run_in(dir: &Path, args: &StartArgs, temporary: bool, json: bool) -> Re
         return Err(failure);
     }
     let code = ReadinessProbe::new(&cluster)?.default_code(&cluster).await;
-    print_ready(&cluster, args, &pids, code.as_deref(), temporary, json)?;
+    let lines = ready_lines(&cluster, args, &pids, code.as_deref(), temporary, json);
+    let is_interrupted = tokio::select! {
+        printed = print_aside(lines, json) => printed.map(|()| false)?,
+        () = interrupted.wait() => true,
+    };
     drop(lock);
-    if args.detach {
-        return Ok(());
+    if !is_interrupted {
+        if args.detach {
+            return Ok(());
+        }
+        watch_nodes(&cluster, &mut started, interrupted, json).await;
     }
-    watch_nodes(&cluster, &mut started, interrupted, json).await;
     let _lock = DevLock::take(dir)?;
     stop::all(&cluster).await;
     print_note(json, format_args!("all nodes stopped"));
@@ -172,29 +179,38 @@ fn temporary_dir() -> Result<PathBuf, Failure> {
     Ok(std::env::temp_dir().join(name))
 }
 
-fn print_ready(
+/// Prints on a thread of its own, so that a full pipe does not keep a signal from stopping the cluster.
+async fn print_aside(lines: Vec<(String, Value)>, json: bool) -> Result<(), Failure> {
+    let (done, printed) = oneshot::channel();
+    std::thread::spawn(move || {
+        let mut out = Printer::new(json);
+        let written = (lines.into_iter()).try_for_each(|(text, value)| out.line(text, || value));
+        let _ = done.send(written.and_then(|()| out.finish()));
+    });
+    printed.await.unwrap_or(Ok(()))
+}
+
+/// How to use a cluster that is ready: each line as text, and as JSON.
+fn ready_lines(
     cluster: &DevCluster,
     args: &StartArgs,
     pids: &[i32],
     code: Option<&str>,
     temporary: bool,
     json: bool,
-) -> Result<(), Failure> {
-    let mut out = Printer::new(json);
+) -> Vec<(String, Value)> {
     let nodes = cluster.nodes();
     let s3: Vec<String> = nodes.iter().map(|node| cluster.s3_endpoint(node)).collect();
     let rest: Vec<String> = nodes.iter().map(|node| cluster.rest_endpoint(node)).collect();
     let console = rest.first().map(|url| format!("{}/console/", cluster.for_people(url)));
     let state = &cluster.state;
     if json {
-        out.line("", || {
-            json!({
-                "data": cluster.dir, "s3": s3, "rest": rest, "pids": pids, "region": state.region,
-                "access_key": state.access_key, "secret_key": state.secret_key, "admin_token": state.admin_token,
-                "ca_bundle": cluster.ca_bundle(), "console": console, "erasure": code,
-            })
-        })?;
-        return out.finish();
+        let value = json!({
+            "data": cluster.dir, "s3": s3, "rest": rest, "pids": pids, "region": state.region,
+            "access_key": state.access_key, "secret_key": state.secret_key, "admin_token": state.admin_token,
+            "ca_bundle": cluster.ca_bundle(), "console": console, "erasure": code,
+        });
+        return vec![(String::new(), value)];
     }
     let [s3, rest] = [s3, rest].map(|urls| urls.iter().map(|url| cluster.for_people(url)).collect::<Vec<_>>());
     let bundle = cluster
@@ -242,10 +258,7 @@ fn print_ready(
     if let Some(env) = shown_env {
         lines.push(format!(". {env}; holdfast mb hf://my-bucket"));
     }
-    for line in lines {
-        out.line(line, || json!(null))?;
-    }
-    out.finish()
+    lines.into_iter().map(|line| (line, Value::Null)).collect()
 }
 
 /// The signals that stop a test cluster: Ctrl-C and SIGTERM.
@@ -288,16 +301,16 @@ async fn watch_nodes(cluster: &DevCluster, started: &mut [StartedNode], mut inte
             () = interrupted.wait() => return,
             Some((node, status)) = ended.recv() => {
                 if json {
-                    eprintln!("{}", json!({ "node": node.index, "ended": status.to_string() }));
+                    logging::print(&format!("{}\n", json!({ "node": node.index, "ended": status.to_string() })));
                     continue;
                 }
                 if node.has_left() {
-                    eprintln!("{} has left the cluster", node.name());
+                    logging::print(&format!("{} has left the cluster\n", node.name()));
                     continue;
                 }
-                eprintln!("{} ended ({status}); see its log: {}", node.name(), node.log().display());
+                logging::print(&format!("{} ended ({status}); see its log: {}\n", node.name(), node.log().display()));
                 let dir = quote(&cluster.dir.to_string_lossy());
-                eprintln!("to start it again: holdfast dev start-node {} --data {dir}", node.index);
+                logging::print(&format!("to start it again: holdfast dev start-node {} --data {dir}\n", node.index));
             }
         }
     }

@@ -9,9 +9,10 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Parser;
+use clap::{Args, Command, FromArgMatches};
 use holdfast_node::identity::is_removed;
 use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::flags::with_common_rules;
 use holdfast_terminal::local_node::LocalNode;
 
 use crate::config::volume::{holds_node, locate};
@@ -19,25 +20,21 @@ use crate::config::{AUTHORITY_FILE, ServedPorts, ServerArgs, load_for_client, pr
 use crate::minio;
 use crate::server::data_dir::is_in_use;
 
-/// The settings of a server without flags.
-#[derive(Parser)]
-struct EnvironmentSettings {
-    #[command(flatten)]
-    server: ServerArgs,
-}
-
 /// Finds the local node by the environment and its configuration file. The argument `data` overrides both.
 pub fn find(file: Option<PathBuf>, data: Option<Vec<PathBuf>>) -> Result<LocalNode, Failure> {
-    let parsed = EnvironmentSettings::try_parse_from(["holdfast"]).map_err(|error| {
-        Failure::usage(
-            format!(
-                "a HOLDFAST_… variable has an invalid value: {}",
-                error.to_string().trim()
-            ),
-            "correct the variable; `holdfast server --help` lists all settings",
-        )
-    })?;
-    let mut server = parsed.server;
+    let without_flags = with_common_rules(ServerArgs::augment_args(Command::new("holdfast")));
+    let matches = without_flags.try_get_matches_from(["holdfast"]);
+    let mut server = matches
+        .and_then(|matches| ServerArgs::from_arg_matches(&matches))
+        .map_err(|error| {
+            Failure::usage(
+                format!(
+                    "a HOLDFAST_… variable has an invalid value: {}",
+                    error.to_string().trim()
+                ),
+                "correct the variable; `holdfast server --help` lists all settings",
+            )
+        })?;
     server.config = file.or(server.config);
     let is_named = data.is_some() || server.config.is_some();
     server.settings.data = data.or(server.settings.data);

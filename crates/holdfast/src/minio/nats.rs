@@ -5,6 +5,7 @@ use std::path::Path;
 use holdfast_minio_volume::is_off;
 use holdfast_objects::features::events::webhooks::WebhookSender;
 use holdfast_s3::encoding::url::encode_component;
+use holdfast_terminal::input::flags::local_path;
 use holdfast_terminal::input::{policy_file, secret_file};
 
 use crate::config::WebhookTarget;
@@ -71,7 +72,8 @@ pub fn target(variables: &MinioVariables, suffix: &str) -> Result<WebhookTarget,
         [("PASSWORD" | "TOKEN", secret)] => Some(secret.to_owned()),
         // The error omits the path, because people put the seed itself into the variable.
         [(key, path)] => Some(
-            secret_file::read_lines(Path::new(path))
+            local_path(path)
+                .and_then(|path| secret_file::read_lines(&path))
                 .map_err(|_| unread(key, "it names no readable file".to_owned()))?,
         ),
         [(one, _), (other, _), ..] => return Err(format!("{} and {} are both set", name(one), name(other))),

@@ -8,6 +8,7 @@ pub use holdfast_minio_volume::is_on;
 use holdfast_minio_volume::{unclear_switches, unsupported_variables};
 use holdfast_node::cluster::RootKey;
 use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::input::flags::local_path;
 use holdfast_terminal::input::secret_file;
 use holdfast_text::text_file;
 
@@ -38,7 +39,7 @@ impl MinioVariables {
         let Some(name) = variables.take("MINIO_CONFIG_ENV_FILE") else {
             return Ok(variables);
         };
-        let (name, path) = (name.trim(), find_file(name.trim()));
+        let (name, path) = (name.trim(), find_file(&local_path(name.trim())?));
         if name == IMAGE_ENV_FILE && !path.as_deref().is_some_and(Path::is_file) {
             return Ok(variables);
         }
@@ -118,9 +119,9 @@ impl MinioVariables {
     /// each secret, which need not exist. So only a missing file with a full path is an error.
     pub fn take_secret(&mut self, name: &str) -> Result<Option<String>, Failure> {
         let (value, file) = (self.take(name), self.take(&format!("{name}_FILE")));
-        let path = file.and_then(|file| {
-            let is_required = value.is_none() && Path::new(&file).is_absolute();
-            find_file(&file).or_else(|| is_required.then(|| PathBuf::from(file)))
+        let path = file.map(local_path).transpose()?.and_then(|file| {
+            let is_required = value.is_none() && file.is_absolute();
+            find_file(&file).or_else(|| is_required.then_some(file))
         });
         let Some(path) = path else { return Ok(value) };
         let secret = secret_file::read(&path).map_err(|mut failure| {
@@ -137,7 +138,7 @@ impl MinioVariables {
     }
 }
 
-fn find_file(name: &str) -> Option<PathBuf> {
+fn find_file(name: &Path) -> Option<PathBuf> {
     let places = [Path::new(SECRETS_DIRECTORY).join(name), PathBuf::from(name)];
     places.into_iter().find(|path| path.exists())
 }

@@ -72,6 +72,7 @@ pub async fn bootstrap(
                 seeds,
                 credential: CredentialSource::SecretFile(secret_file),
                 description: description.clone(),
+                node_bind: config.node_bind,
             });
             let secret = match secret_file {
                 Some(path) => Some(admission::await_secret(path).await),
@@ -110,6 +111,7 @@ pub async fn bootstrap(
                 seeds: seeds.clone(),
                 credential: admission::from_credential(credential)?,
                 description,
+                node_bind: config.node_bind,
             };
             Ok(join(joining).await.map_err(founding_failure)?.identity)
         }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use holdfast_client::types::advice::StepKind;
 use holdfast_terminal::failure::Failure;
+use rustix::io::Errno;
 use tokio::net::TcpListener;
 
 use crate::config::ServerConfig;
@@ -45,6 +46,9 @@ pub fn open_failed(port: &str, flag: &str, address: SocketAddr, error: &std::io:
         }
         ErrorKind::AddrNotAvailable => {
             format!("this machine does not have that address (see `ip addr`): correct {flag} or --bind")
+        }
+        _ if Errno::from_io_error(error) == Some(Errno::AFNOSUPPORT) => {
+            format!("this machine has no IPv6: give {flag} or --bind an IPv4 address, such as 127.0.0.1 or 0.0.0.0")
         }
         _ => format!("correct {flag} or --bind"),
     };

@@ -73,15 +73,15 @@ pub fn start_runtime(config: &ServerConfig) -> Result<(Runtime, ClientLimits), F
     Ok((runtime, limits))
 }
 
-/// Flushes the log at a server's end. With a JSON log, whose readers see nothing else, it logs a failure and exits.
-/// With a plain log it returns the failure, to be printed as by every command.
+/// With a JSON log, whose readers see nothing else, logs a server's failure and exits. With a plain log it returns the
+/// failure, to be printed as by every command.
 pub fn conclude(log_format: LogFormat, ended: Result<(), Failure>) -> Result<(), Failure> {
-    logging::flush();
     if let Err(failure) = &ended
         && log_format == LogFormat::Json
     {
         let next = failure.next.as_ref().map(|next| serde_json::json!(next).to_string());
         error!(advice = failure.advice, next, state = %failure.changes, "{}", failure.what);
+        logging::flush_failure();
         std::process::exit(failure.exit as i32);
     }
     ended
@@ -143,6 +143,7 @@ pub struct RunningFrontends {
 impl RunningFrontends {
     pub fn start(frontends: Frontends) -> Self {
         let (shutdown, tls) = (frontends.shutdown_signal(), frontends.tls_reloader());
+        logging::set_metric();
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(frontends.run(async move {
             let _ = stopped.await;

@@ -8,12 +8,17 @@ use holdfast_client::shell_quote::quote;
 use tracing::info;
 
 use crate::config::{LogFormat, ServerConfig};
+use crate::server::logging;
 
 /// Prints the banner of a node that is ready. `code` is the default erasure code, such as `4+2`.
 pub fn show(config: &ServerConfig, code: Option<&str>) {
     describe(config, code);
-    let _ = std::io::stderr().write_all(config.provisioning.ready_stderr.as_bytes());
-    let _ = std::io::stdout().write_all(config.provisioning.ready_stdout.as_bytes());
+    logging::print(&config.provisioning.ready_stderr);
+    let text = config.provisioning.ready_stdout.clone();
+    if !text.is_empty() {
+        // Standard output may be a full pipe, which must block neither the node nor its log.
+        let _ = std::thread::Builder::new().spawn(move || std::io::stdout().write_all(text.as_bytes()));
+    }
 }
 
 fn describe(config: &ServerConfig, code: Option<&str>) {
@@ -52,5 +57,5 @@ fn describe(config: &ServerConfig, code: Option<&str>) {
         format!("for a shell  eval \"$({env})\""),
     ];
     lines.extend(code.map(|code| format!("erasure code {code}  (see `holdfast cluster erasure`)")));
-    let _ = std::io::stderr().write_all(format!("\n{}\n\n", lines.join("\n  ")).as_bytes());
+    logging::print(&format!("\n{}\n\n", lines.join("\n  ")));
 }

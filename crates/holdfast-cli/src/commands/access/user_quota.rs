@@ -11,6 +11,7 @@ use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::{OrOff, count, or_off, size, user_name};
 use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::input::flags::path_argument;
 use holdfast_terminal::input::policy_file;
 
 use crate::commands::access::grants::confirm_operators;
@@ -62,7 +63,7 @@ fn count_or_default(text: &str) -> Result<OrOff<u64>, &'static str> {
 }
 
 fn file_or_off(text: &str) -> Result<OrOff<PathBuf>, String> {
-    or_off(text, |path| Ok(path.into()))
+    or_off(text, |path| path_argument(path))
 }
 
 /// Counts the delete markers in a user's buckets. Errors give `None`, because the quota is stored by now.

@@ -6,6 +6,7 @@ use std::path::Path;
 use holdfast_remote::is_remote_name;
 use holdfast_s3::model::names::{check_bucket_name, check_group_name, check_policy_name, check_user_name};
 use holdfast_s3::sts::is_name;
+use holdfast_terminal::input::flags::local_path;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::input::secret_file;
 use serde_json::{Value, json};
@@ -150,7 +151,12 @@ impl EntryReader<'_> {
     }
 
     fn file_text(&self, field: &FieldSpec, path: &str) -> Result<String, Wrong> {
-        let path = self.directory.join(path);
+        let beside = self.directory.join(path);
+        let path = if beside.exists() {
+            beside
+        } else {
+            (self.directory).join(local_path(path).map_err(|failure| (failure.what, failure.advice))?)
+        };
         let text = if matches!(field.kind, FieldKind::SecretLines) {
             secret_file::read_lines(&path)
         } else if field.kind.is_secret() || matches!(field.kind, FieldKind::KeyId) {

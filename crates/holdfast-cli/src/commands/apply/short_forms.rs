@@ -66,7 +66,8 @@ pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&
                 }
                 scope[limit] = value;
             }
-            replace(fields, "rights", "policy", |rights| rights_policy(rights, &scope))?;
+            replace(fields, "rights", "policy", |rights| rights_policy(rights, &scope))
+                .map_err(|(field, wrong)| (faulty_limit(section, &scope, &wrong).unwrap_or(field), wrong))?;
             replace(fields, "past", "boundary", past_boundary)?;
         }
         _ => {}
@@ -210,6 +211,17 @@ fn rights_policy(rights: &Value, scope: &Value) -> Result<Value, Wrong> {
     }
     let text = key_scope.policy().map_err(refused)?;
     Ok(serde_json::from_str(&text).expect("a ready-made policy is JSON"))
+}
+
+/// The limit that causes a mistake of `rights`: the first with which valid rights have the same mistake.
+fn faulty_limit(section: Section, scope: &Value, mistake: &Wrong) -> Option<&'static str> {
+    let mut tried = json!({});
+    limits_of(section).iter().copied().find(|limit| {
+        scope.get(limit).is_some_and(|value| {
+            tried[limit] = value.clone();
+            rights_policy(&json!("read"), &tried).is_err_and(|wrong| wrong == *mistake)
+        })
+    })
 }
 
 fn unix_second(time: &Value) -> Option<u64> {

@@ -12,6 +12,7 @@ use holdfast_client::s3::S3Client;
 use holdfast_client::types::remotes::RemoteDefinition;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::flags::local_path;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::input::secret_file;
 use holdfast_terminal::print::note;
@@ -73,7 +74,7 @@ fn directory(text: &str) -> Result<PathBuf, Failure> {
     if text.is_empty() || text.split('/').next().is_some_and(|first| first.contains(':')) {
         return Err(Failure::usage(format!("`{text}` is no archive"), URL_EXAMPLE));
     }
-    let path = std::path::absolute(text).map_err(|error| Failure::io(text, &error))?;
+    let path = std::path::absolute(local_path(text)?).map_err(|error| Failure::io(text, &error))?;
     if path.is_file() {
         return Err(Failure::usage(
             format!("{text} is a file, and an archive is a directory"),

@@ -13,6 +13,7 @@ use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::connection::{RestArgs, RestEndpointArgs, S3Args};
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::bucket_name;
+use holdfast_terminal::input::flags::path_text_argument;
 use holdfast_terminal::print::{Printer, note};
 use holdfast_terminal::wording::amount;
 use indicatif::ProgressBar;
@@ -49,7 +50,7 @@ pub(super) fn new_name<'a>(name: Option<&'a str>, buckets: &[String]) -> Result<
 #[derive(Args, Debug)]
 pub struct BeginArgs {
     /// The store to import from, as named by `holdfast remote set`; or the directory of a stopped MinIO
-    #[arg(required = true)]
+    #[arg(required = true, value_parser = path_text_argument)]
     remote: Option<String>,
     /// Only this bucket; may be repeated
     #[arg(long = "bucket", value_name = "BUCKET", value_parser = source_bucket)]

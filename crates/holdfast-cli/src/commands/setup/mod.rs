@@ -188,7 +188,7 @@ impl MachineSetup {
         }
         if archive.is_some() {
             settings.set("ARCHIVE", archive)?;
-            for (name, value) in std::env::vars_os() {
+            for (name, value) in std::env::vars_os().filter(|(_, value)| !value.is_empty()) {
                 if let Some(name) = name.to_str().filter(|name| name.starts_with(ARCHIVE_PREFIX)) {
                     settings.set(name, value.to_str())?;
                 }

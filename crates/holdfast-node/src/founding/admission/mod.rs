@@ -223,6 +223,7 @@ mod tests {
         let key = generate_key().expect("key");
         let joining = JoinRequest {
             description: describe("joiner"),
+            node_bind: ([127, 0, 0, 1], 0).into(),
             credential: JoinCredential::Token(token),
             public_key: public_key(&key).expect("public key"),
             key,

@@ -19,6 +19,7 @@ use holdfast_core::types::ids::{ClusterId, NodeId};
 use holdfast_core::wire::FORMAT_LEVEL;
 use rustls::pki_types::CertificateDer;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpStream;
 
@@ -28,6 +29,8 @@ const UNKNOWN_CLUSTER: ClusterId = ClusterId(0);
 /// What a node registers with.
 pub struct JoinRequest {
     pub description: NodeDescription,
+    /// The address that the node's own node port listens on.
+    pub node_bind: SocketAddr,
     pub credential: JoinCredential,
     pub key: Vec<u8>,
     pub public_key: Vec<u8>,
@@ -95,11 +98,11 @@ pub struct RegisteredConnection {
 /// Dials a founder or a member, and exchanges the proofs with it.
 pub async fn authenticate(
     credential: &JoinCredential,
-    own_address: &str,
+    node_bind: SocketAddr,
     at: &SeedAddress,
 ) -> Result<(FrameReader, FrameWriter, Transcript), RegisterError> {
     let stream = TcpStream::connect(at.address).await?;
-    if is_itself(&stream, own_address) {
+    if is_itself(&stream, node_bind) {
         let itself = "that is this node itself, which does not found the cluster; the founder is the node with \
                       --found, or the one whose own node address comes first in --join";
         return Err(RegisterError::Retry(itself.into()));
@@ -127,8 +130,7 @@ pub async fn authenticate(
 
 /// Registers with the node at this address, if it is the founder or a member.
 pub async fn register(joining: &JoinRequest, at: SeedAddress) -> Result<RegisteredConnection, RegisterError> {
-    let (mut reader, mut writer, seen) =
-        authenticate(&joining.credential, &joining.description.node_address, &at).await?;
+    let (mut reader, mut writer, seen) = authenticate(&joining.credential, joining.node_bind, &at).await?;
     let register = JoinMessage::Register {
         public_key: joining.public_key.clone(),
         signature: seen.sign(&joining.key).map_err(RegisterError::Fatal)?,
@@ -219,12 +221,18 @@ async fn prove(
     }
 }
 
-/// Whether the node has dialled its own port. Several nodes on one machine share an address, but
-/// not a port.
-fn is_itself(stream: &TcpStream, node_address: &str) -> bool {
-    let own_port = node_address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+/// Whether the node has dialled its own port. Several nodes on one machine may share an address or a port, but not
+/// both. The kernel gives a connection to any of the machine's addresses that same address as its source.
+fn is_itself(stream: &TcpStream, node_bind: SocketAddr) -> bool {
     match (stream.local_addr(), stream.peer_addr()) {
-        (Ok(local), Ok(peer)) => local.ip() == peer.ip() && Some(peer.port()) == own_port,
+        (Ok(local), Ok(peer)) => {
+            let own_ip = if node_bind.ip().is_unspecified() {
+                local.ip()
+            } else {
+                node_bind.ip()
+            };
+            peer.ip() == own_ip && peer.port() == node_bind.port()
+        }
         _ => false,
     }
 }

@@ -24,6 +24,7 @@ use crate::identity::files::{self, PUBLIC, SECRET};
 use crate::identity::{IdentityError, MEMBERS_FILE, NodeIdentity, PRIVATE_KEY_TAG, from_pem, keyring, to_pem};
 use crate::tls::authority::{fingerprint, generate_key, public_key};
 use holdfast_core::types::ids::ClusterId;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -55,6 +56,8 @@ pub struct JoinConfig {
     pub credential: CredentialSource,
     /// This node's description. Its node port should be open, as members dial it as soon as the cluster is founded.
     pub description: NodeDescription,
+    /// The address that the node port listens on, by which the node recognises itself among the seeds.
+    pub node_bind: SocketAddr,
 }
 
 /// Registers this node and waits until the cluster is founded. The identity is durable when this
@@ -81,6 +84,7 @@ pub async fn join(config: JoinConfig) -> Result<FoundedMember, FoundingError> {
             Ok(credential) => {
                 let joining = JoinRequest {
                     description: config.description.clone(),
+                    node_bind: config.node_bind,
                     credential,
                     key: key.clone(),
                     public_key: public_key.clone(),
@@ -155,10 +159,10 @@ async fn find_other_cluster(config: &JoinConfig, own: ClusterId) -> SeedAddress 
         };
         let mut probes = JoinSet::new();
         for at in config.seeds.addresses(own_address).await.0 {
-            let (credential, own_address) = (credential.clone(), own_address.clone());
+            let (credential, node_bind) = (credential.clone(), config.node_bind);
             // A node that waits for this founding accepts no connection, so its probe runs into the timeout.
             probes.spawn(timeout(REGISTER_WITHIN, async move {
-                let (_, _, seen) = authenticate(&credential, &own_address, &at).await.ok()?;
+                let (_, _, seen) = authenticate(&credential, node_bind, &at).await.ok()?;
                 (seen.cluster != own).then_some(at)
             }));
         }

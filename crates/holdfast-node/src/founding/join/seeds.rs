@@ -5,6 +5,7 @@
 //! may appear only after the node that asks for it, and its address may change.
 
 use crate::founding::SettingsError;
+use holdfast_text::local_path::{LocalPath, TildeError};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -61,7 +62,10 @@ impl Seeds {
         let words = text.split([',', ' ', '\t', '\n']).filter(|word| !word.is_empty());
         let seeds = words.map(|word| match word.strip_prefix('@').or(word.strip_prefix("file:")) {
             Some("") => Err(invalid(format!("`{word}` does not name a file"))),
-            Some(path) => Ok(Seed::File(path.into())),
+            Some(path) => match LocalPath::parse(path) {
+                Ok(path) => Ok(Seed::File(path.into())),
+                Err(error) => Err(SettingsError::new(error.to_string(), TildeError::ADVICE)),
+            },
             None => with_port(word, port).map(Seed::Address),
         });
         let seeds = seeds.collect::<Result<Vec<Seed>, SettingsError>>()?;

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Command, CommandFactory, FromArgMatches};
+use holdfast_terminal::input::flags::{empty_variables_note, with_common_rules};
 
 use crate::cli::Cli;
 
@@ -37,10 +38,10 @@ const TIPS: [(&str, &str); 4] = [
 
 /// Parses the arguments of this process, or prints the help and exits.
 pub fn parse(words: Vec<OsString>) -> Cli {
-    let mut command = grouped(Cli::command());
+    let mut command = grouped(with_common_rules(Cli::command()));
     let mut matches = command
         .try_get_matches_from_mut(&words)
-        .unwrap_or_else(|error| with_tip(error, &words).exit());
+        .unwrap_or_else(|error| with_empty_variables(with_tip(error, &words)).exit());
     Cli::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
@@ -51,6 +52,17 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     if let Some((_, tip)) = TIPS.iter().find(|(word, _)| Some(*word) == first) {
         error.remove(ContextKind::SuggestedSubcommand);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![(*tip).into()]));
+    }
+    error
+}
+
+/// Says that a missing flag's variable is empty.
+fn with_empty_variables(mut error: clap::Error) -> clap::Error {
+    if error.kind() == clap::error::ErrorKind::MissingRequiredArgument
+        && let Some(missing) = error.get(ContextKind::InvalidArg)
+        && let Some(note) = empty_variables_note(&Cli::command(), &missing.to_string())
+    {
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![note.into()]));
     }
     error
 }

@@ -5,10 +5,11 @@
 
 mod output;
 
-pub use output::flush;
+pub use output::set_metric;
 
 use std::io::IsTerminal;
 use std::path::Path;
+use std::time::Duration;
 use std::{fmt, io};
 
 use holdfast_api::http::LOG_DIRECTIVES;
@@ -21,6 +22,45 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 use crate::config::{LogFormat, ServerConfig};
 use output::LogOutput;
+
+/// How long a stop waits for a log that takes nothing. A launcher waits after its workers, and both waits and the
+/// shutdown delay fit into the 10 s of `docker stop`.
+const FLUSH_WITHIN: Duration = Duration::from_secs(2);
+/// The same after a failure or a panic, whose last lines are the only clue.
+const FAILURE_FLUSH_WITHIN: Duration = Duration::from_secs(10);
+
+/// Waits a moment for the queued log lines. Call this before the process exits.
+pub fn flush() {
+    output::flush(FLUSH_WITHIN);
+}
+
+/// Like [`flush`], but waits longer.
+pub fn flush_failure() {
+    output::flush(FAILURE_FLUSH_WITHIN);
+}
+
+/// Writes text to standard error without waiting for it. A process that handles SIGTERM itself must not write there
+/// directly, because a full pipe would keep it from stopping.
+pub fn print(text: &str) {
+    // If no thread can be started, the text stays queued for the next call.
+    let _ = output::start();
+    output::print(text);
+}
+
+/// Ends the log of a command that has one. A failure is printed through it, and returned as already reported.
+pub fn finish(ended: Result<(), Failure>, json: bool) -> Result<(), Failure> {
+    match ended {
+        Err(failure) if output::is_started() => {
+            output::print(&failure.text(json));
+            flush_failure();
+            Err(Failure::already_reported(failure.exit))
+        }
+        ended => {
+            flush();
+            ended
+        }
+    }
+}
 
 /// Adds the field `disk` to every line of this process, because all workers share one log.
 pub fn name_disk(path: &Path, format: LogFormat) {
@@ -35,15 +75,15 @@ pub fn name_disk(path: &Path, format: LogFormat) {
 
 pub fn start(config: &ServerConfig) -> Result<(), Failure> {
     let filter = filter(&config.log)?;
-    let output = LogOutput::start().map_err(|error| Failure::io("threads cannot be started", &error))?;
+    output::start().map_err(|error| Failure::io("threads cannot be started", &error))?;
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_timer(write_time as fn(&mut Writer<'_>) -> fmt::Result)
         .with_ansi(std::io::stderr().is_terminal());
     let started = match config.log_format {
-        LogFormat::Plain => lines.with_writer(output).fmt_fields(EscapedFields).try_init(),
+        LogFormat::Plain => lines.with_writer(LogOutput).fmt_fields(EscapedFields).try_init(),
         LogFormat::Json => lines
-            .with_writer(EscapedJson(output))
+            .with_writer(EscapedJson(LogOutput))
             .json()
             .flatten_event(true)
             .with_current_span(false)
@@ -54,6 +94,10 @@ pub fn start(config: &ServerConfig) -> Result<(), Failure> {
     std::panic::set_hook(Box::new(|panic| {
         let backtrace = std::backtrace::Backtrace::force_capture();
         tracing::error!(%backtrace, "a bug in Holdfast, please report it: {panic}");
+        // Only a panic that ends the process waits for the log. Any other would hold up a thread that serves requests.
+        if cfg!(panic = "abort") || std::thread::current().name() == Some("main") {
+            flush_failure();
+        }
     }));
     Ok(())
 }
