@@ -84,7 +84,10 @@ def test_a_lifecycle_rule_was_wrong(site, archive):
     s3 = album(site)
     archive.create()
     expected, before = current(s3), end_second()
-    site.holdfast("bucket", "set", "photos", "--expire", "1d", "--yes")
+    # The recipe left a rule with a prefix, and one of S3's call. They then deleted the restored objects again.
+    rule = {"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}
+    s3.put_bucket_lifecycle_configuration(Bucket="photos", LifecycleConfiguration={"Rules": [rule]})
+    site.holdfast("bucket", "set", "photos", "--expire", "1d", "--prefix", "2026/", "--yes")
     until(lambda: not s3.list_objects_v2(Bucket="photos")["KeyCount"], 120)
     [remove] = BLOCKS["A lifecycle rule was wrong"]
     manual.run(site, remove + BLOCKS["Objects were deleted or overwritten"][1], ARCHIVE=archive.place, BEFORE=before)

@@ -44,7 +44,10 @@ def test_versions_written_after_a_restart_have_the_date_of_their_write(site):
 
 @pytest.mark.cluster(nodes=1, settings=["unsafe_lifecycle_day_s=2"])
 def test_an_object_whose_old_version_has_expired_is_not_hidden(site):
-    """The object counted as newer and got a marker. A day later the rule destroyed its last version."""
+    """The object counted as newer and got a marker. A day later the rule destroyed its last version.
+
+    Then the rewind left the object out, but ended with 0.
+    """
     s3 = site.s3()
     s3.create_bucket(Bucket="photos")
     set_versioning(s3, "photos", "Enabled")
@@ -58,11 +61,13 @@ def test_an_object_whose_old_version_has_expired_is_not_hidden(site):
     until(lambda: len(s3.list_object_versions(Bucket="photos", Prefix="short/")["Versions"]) == 1)
 
     assert "warning" not in site.holdfast("rewind", "hf://photos/kept/", "--to", between, "--dry-run").stderr
-    done = site.holdfast("rewind", "hf://photos", "--to", between, "--yes")
+    done = site.holdfast("rewind", "hf://photos", "--to", between, "--yes", check=False)
+    assert done.returncode == 1 and "1 object could not be rewound" in done.stderr
     assert bodies(s3, "photos") == {"short/k": b"second", "kept/k": b"first"}
     assert "may have expired: short/k" in done.stderr
     assert "keep old versions only since" in done.stderr
-    assert "as it was" not in site.holdfast("rewind", "hf://photos", "--to", between, "--yes").stdout
+    again = site.holdfast("rewind", "hf://photos", "--to", between, "--yes", check=False)
+    assert again.returncode == 1 and "as it was" not in again.stdout
     assert site.result("rewind", "hf://photos", "--to", between, "--dry-run")["summary"]["unknown"] == 1
 
 

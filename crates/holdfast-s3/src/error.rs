@@ -97,10 +97,12 @@ pub enum ErrorReason {
     Deleted,
     /// Any code of REST: the advice names a route, so a client with commands of its own should replace it.
     AdviceNamesRoute,
+    /// `AccessDenied`: the request needs the present state of a bucket, but its key sees the past.
+    SeesPast,
 }
 
 impl ErrorReason {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::Locked,
         Self::InvalidVersion,
         Self::Unchanged,
@@ -114,6 +116,7 @@ impl ErrorReason {
         Self::GatewayWithoutToken,
         Self::Deleted,
         Self::AdviceNamesRoute,
+        Self::SeesPast,
     ];
 
     /// The reason's name in [`REASON_HEADER`]. Clients of other releases branch on it, so it must not change.
@@ -133,6 +136,7 @@ impl ErrorReason {
             Self::GatewayWithoutToken => "gateway-without-token",
             Self::Deleted => "deleted",
             Self::AdviceNamesRoute => "advice-names-route",
+            Self::SeesPast => "sees-past",
         }
     }
 

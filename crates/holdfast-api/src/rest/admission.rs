@@ -28,6 +28,11 @@ pub(super) async fn admit(State(app): App, path: MatchedPath, request: Request, 
     if let Err(problem) = limited_keys::check(&path, &request).and_then(|()| inputs::check(&path, &request)) {
         return problem.into_response();
     }
+    if let Some(caller) = request.extensions().get::<Caller>()
+        && let Err(error) = caller.require_present_if_asked(request.headers())
+    {
+        return Problem::from(error).into_response();
+    }
     let route = path.as_str().trim_end_matches('/');
     let (mut head, body) = request.into_parts();
     if !head.method.is_safe()

@@ -164,6 +164,7 @@ impl S3App {
     pub(super) async fn begin(&self, arrival: &Arrival<'_>, caller: &Caller, request: &S3Head) -> S3Result<()> {
         let permit = arrival.note.take_permit(&self.backend.fairness, caller);
         permit.map_err(OperationError::Read)?;
+        caller.require_present_if_asked(&request.head.headers)?;
         match arrival.host {
             Some(host) => Box::pin(self.check_host(host, caller, &request.bucket)).await,
             None => Ok(()),

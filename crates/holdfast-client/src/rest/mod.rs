@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use holdfast_s3::encoding::headers;
 use holdfast_s3::error::ErrorReason;
+use holdfast_s3::model::evidence::NEEDS_PRESENT_HEADER;
 use holdfast_s3::signature::SECURITY_TOKEN;
 use holdfast_s3::signature::sign::RequestSigner;
 use jiff::Timestamp;
@@ -63,6 +64,8 @@ pub struct RestClient {
     /// The index of the endpoint that last answered a request with an access key.
     current: AtomicUsize,
     warn: fn(&str),
+    /// Whether requests have [`NEEDS_PRESENT_HEADER`].
+    needs_present: bool,
 }
 
 /// A request, before it has an endpoint and a signature.
@@ -155,6 +158,7 @@ impl RestClient {
             authentication,
             current: AtomicUsize::new(0),
             warn: |_| {},
+            needs_present: false,
         }
     }
 
@@ -162,6 +166,16 @@ impl RestClient {
     #[must_use]
     pub fn on_warning(self, warn: fn(&str)) -> Self {
         Self { warn, ..self }
+    }
+
+    /// Makes the server refuse this client if its key sees the past, for callers that compare before they write.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needing_present(self) -> Self {
+        Self {
+            needs_present: true,
+            ..self
+        }
     }
 
     async fn ask<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<RestAnswer<T>, Error> {
@@ -305,6 +319,9 @@ impl RestClient {
             .request(call.method.clone(), address(endpoint, call.path, call.query));
         if let Some((name, value)) = call.header {
             request = request.header(name, value);
+        }
+        if self.needs_present {
+            request = request.header(NEEDS_PRESENT_HEADER, "true");
         }
         if let Some((content_type, bytes)) = &call.body {
             request = request.header("content-type", *content_type).body(bytes.clone());

@@ -24,7 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use holdfast_s3::encoding::binary::hex;
-use holdfast_s3::model::evidence::IF_SAME_TAGS_HEADER;
+use holdfast_s3::model::evidence::{IF_SAME_TAGS_HEADER, NEEDS_PRESENT_HEADER};
 use jiff::Timestamp;
 use reqwest::{Client, Response, Url};
 use rusty_s3::{Bucket, UrlStyle};
@@ -79,6 +79,8 @@ pub struct S3Client {
     conditions: Vec<(&'static str, String)>,
     /// Whether a request that changes an object is retried after a 503.
     retries_conditions: bool,
+    /// Whether requests have [`NEEDS_PRESENT_HEADER`].
+    needs_present: bool,
     /// Replaces the usual read timeout, for requests during which a node sends nothing.
     answer_timeout: Option<Duration>,
     /// The remote that receives all requests, if this client talks to another store instead of the cluster.
@@ -189,6 +191,7 @@ impl S3Client {
             credentials,
             conditions: Vec::new(),
             retries_conditions: true,
+            needs_present: false,
             answer_timeout: None,
             remote: None,
         })
@@ -210,8 +213,19 @@ impl S3Client {
             credentials: self.credentials.clone(),
             conditions,
             retries_conditions: self.retries_conditions,
+            needs_present: self.needs_present,
             answer_timeout: self.answer_timeout,
             remote: self.remote.clone(),
+        }
+    }
+
+    /// Returns a client that the server refuses if its key sees the past, for callers that compare before they write.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needing_present(&self) -> Self {
+        Self {
+            needs_present: true,
+            ..self.with_conditions(self.conditions.clone())
         }
     }
 
@@ -262,6 +276,9 @@ impl S3Client {
         }
         if call.changes_object() {
             call.headers.extend_from_slice(&self.conditions);
+        }
+        if self.needs_present {
+            call.headers.push((NEEDS_PRESENT_HEADER, "true".to_owned()));
         }
         call.query.sort();
         if let Some(remote) = &self.remote {

@@ -131,6 +131,7 @@ impl S3Client {
             credentials: Credentials::new("", ""),
             conditions: Vec::new(),
             retries_conditions: true,
+            needs_present: false,
             answer_timeout: None,
             remote: Some(NamedRemote {
                 label: RemoteLabel {

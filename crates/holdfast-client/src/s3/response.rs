@@ -323,6 +323,9 @@ pub fn policy_advice(reason: Option<ErrorReason>) -> Option<&'static str> {
         ErrorReason::ActionDenied => {
             "use another key, or ask an administrator: `holdfast key rights ID` and `holdfast bucket policy BUCKET` show what is allowed, and `holdfast why` explains a refusal"
         }
+        ErrorReason::SeesPast => {
+            "use an ordinary key, because this one sees the past; `holdfast rewind` and `holdfast cp --at` then bring old objects back"
+        }
         ErrorReason::BucketProtected => {
             "ask an administrator to delete the bucket; `holdfast rm -r hf://BUCKET` empties it"
         }

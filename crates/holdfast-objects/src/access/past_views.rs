@@ -9,16 +9,32 @@ use holdfast_core::types::bucket::{AccessKey, Bucket};
 use holdfast_core::types::import::ImportState;
 use holdfast_s3::configuration::lifecycle::LifecycleRules;
 use holdfast_s3::encoding::time::iso_date;
+use holdfast_s3::error::ErrorReason;
+use holdfast_s3::model::evidence::NEEDS_PRESENT_HEADER;
 use holdfast_s3::policy::past_view::PastView;
 use holdfast_s3::policy::plain_action;
+use http::HeaderMap;
 
-use super::WantedAction;
+use super::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 
 /// The view of a key that sees the past. `None` for any other key.
 pub(crate) fn view_of(key: &AccessKey) -> Option<Arc<PastView>> {
     PastView::stored(key.boundary.as_deref()?).map(Arc::new)
+}
+
+impl Caller {
+    /// Refuses a key that sees the past if the request has [`NEEDS_PRESENT_HEADER`].
+    pub fn require_present_if_asked(&self, headers: &HeaderMap) -> BackendResult<()> {
+        match &self.past {
+            Some(view) if headers.contains_key(NEEDS_PRESENT_HEADER) => Err(OperationError::denied(
+                ErrorReason::SeesPast,
+                format!("a key that sees the past cannot change a bucket; this key only reads {view}"),
+            )),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Whether a request in the bucket `name` only reads, and only within the view.

@@ -17,3 +17,6 @@ pub const IF_WRITE_HEADER: &str = "x-holdfast-if-write";
 pub const NEEDS_IF_WRITE_PARAMETER: &str = "x-holdfast-needs-if-write";
 /// Together with `If-Match`, makes `CompleteMultipartUpload` fail unless the replaced object has the upload's tags.
 pub const IF_SAME_TAGS_HEADER: &str = "x-holdfast-if-same-tags";
+/// The header by which a command says that a read of S3 or REST prepares a change. A key that sees the past is then
+/// refused, because the command would compare with the past, and could find nothing to change.
+pub const NEEDS_PRESENT_HEADER: &str = "x-holdfast-needs-present";

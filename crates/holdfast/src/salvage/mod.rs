@@ -50,7 +50,7 @@ pub struct SalvageArgs {
     #[arg(long)]
     as_last_copy: bool,
     /// Do not ask
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     /// Replace each object whose data are lost by an earlier one of its key, if the old disks have one
     #[arg(long, conflicts_with_all = ["to", "as_last_copy"])]

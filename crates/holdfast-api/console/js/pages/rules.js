@@ -37,7 +37,7 @@ async function drawForecast(place, name, signal) {
   for await (const { days, soonest, examined, next } of forecast(name, null, signal)) {
     const rows = Object.entries(days).sort();
     const most = Math.max(1, ...rows.map(([, day]) => day.bytes));
-    put(place, next && h("p", { role: "status" }, `${count(examined)} keys so far…`), !rows.length ? !next && h("p", {}, "No object will expire.") : h("div", { class: "two" },
+    put(place, next && h("p", { role: "status" }, `${count(examined)} keys so far…`), !rows.length ? !next && h("p", {}, "No object that exists now will expire.") : h("div", { class: "two" },
       table("What will expire", [["At 00:00 UTC on"], ["Share"], ["Objects", "num"], ["Size", "num"]],
         rows.map(([at, day]) => [at || "due now", meter(day.bytes / most), count(day.objects), bytes(day.bytes)])),
       table("First to go", [["First to go", "break"], ["On", "num"]],

@@ -119,6 +119,7 @@ pub async fn run(command: GroupCommand, json: bool) -> Result<(), Failure> {
             change_members(&members, &change, &mut out).await?;
         }
         GroupCommand::Remove(members) => {
+            require_group(&members).await?;
             let mut change = UserChange::default();
             change.leave = vec![members.group.clone()];
             change_members(&members, &change, &mut out).await?;
@@ -150,6 +151,22 @@ async fn create(args: &GroupCreateArgs, out: &mut Printer) -> Result<(), Failure
     }
     text += &format!("\nAdd users with: holdfast group add {name} USER");
     print(&answer, &text, out)
+}
+
+/// Fails for a mistyped group. The server takes leaving it for a success, while the users stay in the real one.
+async fn require_group(args: &MemberArgs) -> Result<(), Failure> {
+    let rest = args.rest.client()?;
+    let Err(error) = rest.group(&args.group).await else {
+        return Ok(());
+    };
+    // A user who has joined a group during its deletion must still be able to leave it.
+    for name in &args.users {
+        let users = rest.user_in_detail(name).await?.into_typed().users;
+        if users.iter().any(|user| user.groups.contains(&args.group)) {
+            return Ok(());
+        }
+    }
+    Err(or_too_old(error))
 }
 
 /// Adds users to a group or removes them, with one request each, because membership is stored with the user.

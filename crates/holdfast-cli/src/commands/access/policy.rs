@@ -135,7 +135,10 @@ pub async fn run(command: PolicyCommand, json: bool) -> Result<(), Failure> {
             }
             change_holder(&attachment, attachment.policies.clone(), Vec::new(), &mut out).await?;
         }
-        PolicyCommand::Detach(args) => change_holder(&args, Vec::new(), args.policies.clone(), &mut out).await?,
+        PolicyCommand::Detach(args) => {
+            require_detachable(&args).await?;
+            change_holder(&args, Vec::new(), args.policies.clone(), &mut out).await?;
+        }
         PolicyCommand::Delete(PolicyNameArgs { name, rest }) => {
             print_warnings(&rest.client()?.delete_policy(&name).await.map_err(or_too_old)?.warnings);
             out.line(
@@ -208,6 +211,34 @@ fn print(answer: &RestAnswer<PolicyList>, text: &str, out: &mut Printer) -> Resu
         print_warnings(&policy.warnings);
     }
     out.lines(text, || answer.json()["policies"][0].clone())
+}
+
+/// Fails if detaching would change nothing although the rights stay: for a mistyped policy, and for one that the user
+/// has only through a group.
+async fn require_detachable(args: &AttachmentArgs) -> Result<(), Failure> {
+    let (rest, mut attached, mut groups) = (args.rest.client()?, Vec::new(), Vec::new());
+    if let Some(name) = &args.user {
+        for user in rest.user_in_detail(name).await?.into_typed().users {
+            (attached, groups) = (user.policies, user.groups);
+        }
+    } else if let Some(name) = &args.group {
+        for group in rest.group(name).await.map_err(or_too_old)?.into_typed().groups {
+            attached = group.policies;
+        }
+    }
+    for name in args.policies.iter().filter(|name| !attached.contains(name)) {
+        let found = rest.policy(name).await.map_err(or_too_old)?.into_typed().policies;
+        let mut holders = found.iter().flat_map(|policy| &policy.groups);
+        if let (Some(user), Some(group)) = (&args.user, holders.find(|group| groups.contains(group))) {
+            return Err(Failure::new(
+                format!("{user} has {name} only through the group {group}"),
+                format!(
+                    "run `holdfast group remove {group} {user}`, or for all its members `holdfast policy detach {name} --group {group}`"
+                ),
+            ));
+        }
+    }
+    Ok(())
 }
 
 async fn change_holder(

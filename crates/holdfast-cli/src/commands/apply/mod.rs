@@ -57,7 +57,7 @@ pub struct ApplyArgs {
     #[arg(short, long)]
     yes: bool,
     /// Only show the difference
-    #[arg(long)]
+    #[arg(short = 'n', long)]
     dry_run: bool,
     /// Only show the difference, and end with exit code 7 if there is one
     #[arg(long)]

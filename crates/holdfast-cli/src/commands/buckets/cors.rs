@@ -3,6 +3,7 @@
 use clap::Args;
 use holdfast_s3::configuration::cors::{CORS, METHODS, normalized_origin};
 use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::{escape_control, note};
 use serde_json::{Value, json};
 
 use crate::commands::buckets::configuration::{ConfigurationArgs, ConfigurationClient, list};
@@ -37,7 +38,19 @@ pub async fn run(args: BucketCorsArgs, json: bool) -> Result<(), Failure> {
         Some(with_rule(&client.current().await?, &args))
     };
     let answer = client.apply(client.document(short_form)?).await?;
-    client.print(&answer, "CORS rules; --origin adds one", json)
+    client.print(&answer, "CORS rules; --origin adds one", json)?;
+    // A bucket without rules follows the cluster's default, so `--remove` can even allow more origins than before.
+    if answer.configuration.is_none()
+        && let Ok(defaults) = client.rest.cluster_defaults().await
+        && !defaults.cors_origins.is_empty()
+    {
+        note(escape_control(&format!(
+            "warning: without rules of its own, the bucket allows the cluster's default origins: {}. Name fewer with \
+             --origin, or end the default with `holdfast cluster defaults --cors-origin off`",
+            defaults.cors_origins.join(", ")
+        )));
+    }
+    Ok(())
 }
 
 /// Adds a rule for the origins and removes them from all other rules, so that a method can be revoked.

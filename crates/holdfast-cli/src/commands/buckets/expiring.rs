@@ -7,13 +7,16 @@ use clap::Args;
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::buckets::{ExpirationQuery, Expirations, ExpiringObject};
+use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::input::byte_size::show_bytes;
-use holdfast_terminal::print::{Printer, table};
+use holdfast_terminal::print::{Printer, escape_control, table};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
+
+use crate::commands::buckets::rule_flags::RuleFlag;
 
 const SOONEST_MAX: usize = 20;
 /// The key under which all overdue days are summed. It sorts before every date.
@@ -93,7 +96,7 @@ impl Forecast {
 impl fmt::Display for Forecast {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.days.is_empty() {
-            return f.write_str("No object will expire.");
+            return f.write_str("No object that exists now will expire.");
         }
         let mut days = table(&["at 00:00 UTC on", "objects", "size"]);
         for (at, (objects, bytes)) in &self.days {
@@ -115,8 +118,25 @@ impl fmt::Display for Forecast {
 }
 
 pub async fn run(args: ExpiringArgs, json: bool) -> Result<(), Failure> {
-    let forecast = Forecast::of(&args.rest.client()?, &args.bucket, None).await?;
+    let rest = args.rest.client()?;
+    let forecast = Forecast::of(&rest, &args.bucket, None).await?;
+    let (mut text, mut fields) = (forecast.to_string(), forecast.json());
+    // Also names the rules, because one that has already deleted all its objects appears in no forecast.
+    let answer = rest.configuration(&args.bucket, LIFECYCLE.name).await?;
+    let lifecycle = answer.into_typed().configuration.unwrap_or_default();
+    let mut rules = Vec::new();
+    for flag in [RuleFlag::Expire, RuleFlag::KeepVersions] {
+        rules.extend(flag.rules_in(&lifecycle).map(|rule| flag.in_words(&lifecycle, rule)));
+    }
+    text += match rules[..] {
+        [] => "\nThe bucket has no rule that deletes objects or versions.",
+        _ => "\n\nThese rules also apply to what is written or restored later:",
+    };
+    for rule in &rules {
+        text += &format!("\n  {}", escape_control(rule));
+    }
+    fields["rules"] = json!(rules);
     let mut out = Printer::new(json);
-    out.lines(&forecast, || forecast.json())?;
+    out.lines(text, || fields)?;
     out.finish()
 }

@@ -7,6 +7,7 @@ pub mod expiring;
 mod orphans;
 pub mod ownership;
 mod policy;
+pub mod rule_flags;
 pub mod rule_templates;
 mod rules;
 mod set;
@@ -66,7 +67,7 @@ pub struct RbArgs {
     /// The bucket, as hf://BUCKET
     pub uri: HfUri,
     /// Delete all its objects first
-    #[arg(long)]
+    #[arg(short, long)]
     pub force: bool,
     /// Destroy all its objects with all their versions first. It asks
     #[arg(long)]
@@ -75,7 +76,7 @@ pub struct RbArgs {
     #[arg(long, requires = "all_versions")]
     pub bypass_governance: bool,
     /// With --all-versions: do not ask
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
     #[command(flatten)]
     pub s3: S3Args,

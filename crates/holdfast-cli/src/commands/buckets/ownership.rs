@@ -1,12 +1,13 @@
 //! `bucket owner`: the owner of a bucket, and whether it has ACLs.
 
 use clap::{Args, ValueEnum};
+use holdfast_client::rest::RestClient;
 use holdfast_client::types::buckets::{OwnershipChange, OwnershipJson};
 use holdfast_s3::model::acl::ObjectOwnership;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::{bucket_name, user_name};
-use holdfast_terminal::print::Printer;
+use holdfast_terminal::print::{Printer, note};
 
 use crate::commands::buckets::policy::confirm_public;
 
@@ -80,6 +81,18 @@ pub async fn bucket_owner(args: BucketOwnerArgs, json: bool) -> Result<(), Failu
         || answer.into_json(),
     )?;
     out.finish()
+}
+
+/// Warns if ACLs can keep a bucket public whose policy was removed. A client that may not read them gets no warning.
+pub(super) async fn warn_of_acls(rest: &RestClient, name: &str) {
+    if let Ok(answer) = rest.ownership(name).await
+        && !matches!(&*answer.ownership.object_ownership, "" | "BucketOwnerEnforced")
+    {
+        note(format_args!(
+            "warning: ACLs are still {}. `holdfast bucket owner {name} --acls off` ends that",
+            acls_in_words(&answer.ownership)
+        ));
+    }
 }
 
 /// Describes whether a bucket has ACLs. An empty ownership comes from the first release, which has no ACLs.

@@ -21,6 +21,8 @@ use holdfast_terminal::input::policy_file::{self, indented};
 use holdfast_terminal::print::{Printer, print_warnings};
 use serde_json::json;
 
+use crate::commands::buckets::ownership::warn_of_acls;
+
 /// Show or change the policy of a bucket, or make its objects public
 #[derive(Args, Debug)]
 pub struct BucketPolicyArgs {
@@ -66,7 +68,9 @@ pub async fn run(args: BucketPolicyArgs, json: bool) -> Result<(), Failure> {
     } else if args.public {
         make_public(&rest, name, args.prefix.as_deref().unwrap_or_default(), args.yes).await?
     } else if args.remove {
-        rest.delete_bucket_policy(name).await?
+        let answer = rest.delete_bucket_policy(name).await?;
+        warn_of_acls(&rest, name).await;
+        answer
     } else {
         rest.bucket_policy(name).await?
     };

@@ -94,7 +94,7 @@ fn days(count: u64) -> String {
     format!("after {}", counted(count, "day"))
 }
 
-fn expiry(rule: &Value) -> Option<String> {
+pub fn expiry(rule: &Value) -> Option<String> {
     let expiration = &rule["Expiration"];
     let when = match expiration["Days"].as_u64() {
         Some(count) => days(count),
@@ -103,7 +103,7 @@ fn expiry(rule: &Value) -> Option<String> {
     Some(format!("{when}{}", scope(rule)))
 }
 
-fn kept_versions(rule: &Value) -> Option<String> {
+pub fn kept_versions(rule: &Value) -> Option<String> {
     let expiration = &rule["NoncurrentVersionExpiration"];
     let count = counted(expiration["NoncurrentDays"].as_u64()?, "day");
     let newest = expiration["NewerNoncurrentVersions"].as_u64();
@@ -111,14 +111,24 @@ fn kept_versions(rule: &Value) -> Option<String> {
     Some(format!("old versions for {count}{newest}{}", scope(rule)))
 }
 
-fn abort(rule: &Value) -> Option<String> {
+pub fn abort(rule: &Value) -> Option<String> {
     let count = rule["AbortIncompleteMultipartUpload"]["DaysAfterInitiation"].as_u64()?;
     Some(format!("are aborted {}{}", days(count), scope(rule)))
 }
 
+/// The conditions of a lifecycle or replication rule.
+pub fn filter_of(rule: &Value) -> &Value {
+    rule["Filter"].get("And").unwrap_or(&rule["Filter"])
+}
+
+pub fn key_prefix(rule: &Value) -> &str {
+    text(filter_of(rule), "Prefix")
+        .or(text(rule, "Prefix"))
+        .unwrap_or_default()
+}
+
 fn scope(rule: &Value) -> String {
-    let filter = rule["Filter"].get("And").unwrap_or(&rule["Filter"]);
-    let prefix = text(filter, "Prefix").or(text(rule, "Prefix")).unwrap_or_default();
+    let (filter, prefix) = (filter_of(rule), key_prefix(rule));
     let mut words = Vec::from_iter((!prefix.is_empty()).then(|| format!(", under {prefix}")));
     let tags = filter.get("Tag").into_iter().chain(list(filter, "Tags"));
     words.extend(tags.map(|one| format!(", with the tag {}", tag(one))));
@@ -161,7 +171,7 @@ fn encryption(rule: &Value) -> Vec<String> {
     )
 }
 
-fn replication(configuration: &Value, rule: &Value) -> String {
+pub fn replication(configuration: &Value, rule: &Value) -> String {
     let last_part = |arn: Option<&str>| {
         arn.unwrap_or_default()
             .rsplit(['/', ':'])
@@ -184,7 +194,7 @@ fn replication(configuration: &Value, rule: &Value) -> String {
     format!("to {remote}/{}{removals}{}", last_part(arn), scope(rule))
 }
 
-fn notification(rule: &Value) -> String {
+pub fn notification(rule: &Value) -> String {
     let target = ["QueueArn", "TopicArn", "LambdaFunctionArn"]
         .iter()
         .find_map(|field| text(rule, field));

@@ -2,7 +2,7 @@
 //! events and replication. It also turns unsigned writes on and off, and hands `--erasure` to the commands
 //! that change the layout.
 //!
-//! **Invariant**: a short form changes only its own rule. The bucket's other rules stay.
+//! **Invariant**: it ends with 0 only if no other rule of the bucket contradicts a flag (`rule_flags.rs`).
 //!
 //! **Weak**: it reads a configuration and then writes it. A change of the same one in between is lost.
 
@@ -24,14 +24,15 @@ use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::configuration::{BucketProperty, ConfigurationKind};
 use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::connection::RestArgs;
-use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::input::arguments::{OFF, OrOff, bucket_name, count, or_off, size};
 use holdfast_terminal::input::duration;
-use holdfast_terminal::print::{Printer, print_warnings};
+use holdfast_terminal::print::{Printer, escape_control, note, print_warnings};
 use serde_json::{Value, json};
 
 use crate::commands::buckets::configuration::{checked_document, list};
 use crate::commands::buckets::expiring::Forecast;
+use crate::commands::buckets::rule_flags::{RuleFlag, RuleRequest};
 use crate::commands::buckets::rule_templates::{
     abort_uploads_rule, default_encryption, event_rule, expiry_rule, replication_rule,
 };
@@ -79,6 +80,9 @@ pub struct BucketSetArgs {
     /// --keep-versions, --expire, --abort-uploads, --notify and --replicate-to are about the keys that begin with this text
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
+    /// With off for one of those five flags: also end the rules that were set in another way, such as by S3's calls
+    #[arg(long)]
+    all_rules: bool,
     /// Refuse writes beyond this size, for example 2TB; or off. Copies are not counted
     #[arg(long, value_name = "SIZE", value_parser = size)]
     quota: Option<OrOff<u64>>,
@@ -114,10 +118,10 @@ pub struct BucketSetArgs {
     #[arg(long, requires = "erasure")]
     ignore_space: bool,
     /// Change nothing; show the result, and what would expire
-    #[arg(long)]
+    #[arg(short = 'n', long)]
     dry_run: bool,
     /// Do not ask, even if objects expire at once, a lock cannot be lifted, anybody can then write, or objects convert
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     rest: RestArgs,
@@ -150,6 +154,12 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
         return Err(Failure::usage(
             "--prefix limits only --keep-versions, --expire, --abort-uploads, --notify and --replicate-to",
             "leave it out: versioning, locks, a quota, encryption and tags are for the whole bucket",
+        ));
+    }
+    if args.all_rules && args.rule_requests().all(|request| request.days.is_some()) {
+        return Err(Failure::usage(
+            "--all-rules only widens the value off of --keep-versions, --expire, --abort-uploads, --notify and --replicate-to",
+            "add one of them, such as --expire off, or leave it out",
         ));
     }
     match args.erasure.clone() {
@@ -187,6 +197,7 @@ async fn code_of(rest: &RestClient, bucket: &str) -> Option<String> {
 async fn configure(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
     let rest = args.rest.client()?;
     let (mut all, mut changes, mut forecast, mut denied) = (json!({}), Vec::new(), None, Vec::new());
+    let mut ended = Vec::new();
     for kind in KINDS {
         let answer = match rest.configuration(&args.bucket, kind.name).await {
             // A policy that denies reading one configuration must not block changes to the others.
@@ -206,6 +217,7 @@ async fn configure(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
         };
         let before = answer.configuration.as_ref().unwrap_or(&Value::Null);
         let after = args.applied_to(kind, before);
+        ended.extend(args.ended_rules(kind, before, &after));
         if after == *before {
             print_warnings(&answer.warnings);
         } else {
@@ -250,8 +262,12 @@ async fn configure(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
         }
         forecast = Some(expiring).filter(|_| args.dry_run);
     }
-    if !args.dry_run {
+    let has_changed = !args.dry_run && !changes.is_empty();
+    if has_changed {
         store(&rest, &args.bucket, changes).await?;
+        for rule in ended {
+            note(escape_control(&format!("note: this has ended: {rule}")));
+        }
     }
     let mut text = in_words(&all, &denied, versions, unsigned_writes);
     if let Some(code) = code_of(&rest, &args.bucket).await {
@@ -263,7 +279,26 @@ async fn configure(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
     if let Some(forecast) = forecast {
         out.lines(format!("\n{forecast}"), || forecast.json())?;
     }
-    out.finish()
+    out.finish()?;
+    require_true(&args, &all, has_changed)
+}
+
+/// Fails if other rules contradict a flag. The change is stored anyway, so that `off` at least ends the flag's own rules.
+fn require_true(args: &BucketSetArgs, all: &Value, has_changed: bool) -> Result<(), Failure> {
+    let check = |request: RuleRequest<'_>| request.require_true(&args.bucket, &all[request.flag.kind().name]).err();
+    let failure = args.rule_requests().filter_map(check).reduce(|one, other| {
+        Failure::new(
+            format!("{}; and {}", one.what, other.what),
+            format!("{}; and {}", one.advice, other.advice),
+        )
+    });
+    match failure {
+        None => Ok(()),
+        Some(failure) if has_changed => Err(failure
+            .exit(Exit::Partly)
+            .changes(Changes::Partial("the bucket has the settings shown above".to_owned()))),
+        Some(failure) => Err(failure),
+    }
 }
 
 /// Applies the flags to the bucket's versioning, if that can be read. Returns the result, and the request for it.
@@ -387,14 +422,43 @@ impl BucketSetArgs {
             BucketProperty::Tags => self.change_tags(&mut after),
             other => unreachable!("no flag edits a document of {other:?}"),
         }
+        for request in self.off_requests(kind) {
+            request.end_rules(&mut after, self.all_rules);
+        }
         after
     }
 
-    fn rule_id(&self, flag: &str) -> String {
-        match self.prefix.as_str() {
-            "" => flag.to_owned(),
-            prefix => format!("{flag} {prefix}"),
+    /// What the flags ask that another rule could contradict: an age, or `off`.
+    fn rule_requests(&self) -> impl Iterator<Item = RuleRequest<'_>> {
+        let off = |is_off: bool| is_off.then_some(OrOff(None));
+        let flags = [
+            (RuleFlag::Expire, self.expire),
+            (RuleFlag::KeepVersions, self.keep_versions),
+            (RuleFlag::AbortUploads, self.abort_uploads),
+            (RuleFlag::Notify, off(matches!(self.notify, Some(OrOff(None))))),
+            (
+                RuleFlag::ReplicateTo,
+                off(matches!(self.replicate_to, Some(OrOff(None)))),
+            ),
+        ];
+        let prefix = self.prefix.as_str();
+        (flags.into_iter()).filter_map(move |(flag, value)| value.map(|OrOff(days)| RuleRequest { flag, prefix, days }))
+    }
+
+    fn off_requests(&self, kind: &ConfigurationKind) -> impl Iterator<Item = RuleRequest<'_>> {
+        let property = kind.property;
+        (self.rule_requests()).filter(move |request| request.days.is_none() && request.flag.kind().property == property)
+    }
+
+    /// Describes the rules that `off` has ended, so that the user can set one again.
+    fn ended_rules(&self, kind: &ConfigurationKind, before: &Value, after: &Value) -> Vec<String> {
+        let mut ended = Vec::new();
+        for RuleRequest { flag, .. } in self.off_requests(kind) {
+            let described = |all| Vec::from_iter(flag.rules_in(all).map(|rule| flag.in_words(all, rule)));
+            let left = described(after);
+            ended.extend(described(before).into_iter().filter(|rule| !left.contains(rule)));
         }
+        ended
     }
 
     fn change_lifecycle(&self, configuration: &mut Value) {
@@ -402,11 +466,15 @@ impl BucketSetArgs {
             keep_versions(configuration, &self.prefix, days);
         }
         for (flag, days, template) in [
-            ("expire", self.expire, expiry_rule as fn(&str, &str, u64) -> Value),
-            ("abort-uploads", self.abort_uploads, abort_uploads_rule),
+            (
+                RuleFlag::Expire,
+                self.expire,
+                expiry_rule as fn(&str, &str, u64) -> Value,
+            ),
+            (RuleFlag::AbortUploads, self.abort_uploads, abort_uploads_rule),
         ] {
             let Some(OrOff(days)) = days else { continue };
-            let id = self.rule_id(flag);
+            let id = flag.rule_id(&self.prefix);
             let rule = days.map(|days| template(&id, &self.prefix, days));
             replace_rule(configuration, "Rules", ("ID", &id), rule);
         }
@@ -414,7 +482,7 @@ impl BucketSetArgs {
 
     fn change_events(&self, configuration: &mut Value) {
         let Some(OrOff(webhook)) = &self.notify else { return };
-        let id = self.rule_id("notify");
+        let id = RuleFlag::Notify.rule_id(&self.prefix);
         let rule = webhook.as_ref().map(|webhook| event_rule(&id, &self.prefix, webhook));
         replace_rule(configuration, "QueueConfigurations", ("Id", &id), rule);
     }
@@ -424,7 +492,7 @@ impl BucketSetArgs {
         let Some(OrOff(target)) = &self.replicate_to else {
             return;
         };
-        let id = self.rule_id("replicate");
+        let id = RuleFlag::ReplicateTo.rule_id(&self.prefix);
         let Some((remote, bucket)) = target else {
             replace_rule(configuration, "Rules", ("ID", &id), None);
             if self.prefix.is_empty() || configuration["Rules"].is_null() {

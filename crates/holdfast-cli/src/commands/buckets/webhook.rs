@@ -58,7 +58,7 @@ pub enum WebhookCommand {
         /// Name of the webhook
         name: String,
         /// Do not ask, even if events wait
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
         rest: RestArgs,

@@ -15,7 +15,7 @@ pub struct MaintenanceArgs {
     #[arg(long)]
     off: bool,
     /// Do not ask, although requests would fail during the stop. Without a terminal the command only warns
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     rest: RestArgs,

@@ -44,7 +44,7 @@ pub struct FinishArgs {
     #[arg(long, conflicts_with_all = ["leave_out", "allow_deletions", "also"])]
     abandon: bool,
     /// Do not ask. It does not imply --allow-deletions
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     selection: SelectionArgs,

@@ -71,7 +71,7 @@ pub struct BeginArgs {
     #[arg(long, value_name = "FILE")]
     also: Option<PathBuf>,
     /// Do not ask
-    #[arg(long)]
+    #[arg(short, long)]
     pub(super) yes: bool,
     /// Show the progress until every bucket has been copied once
     #[arg(long)]

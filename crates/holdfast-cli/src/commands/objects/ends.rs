@@ -84,7 +84,7 @@ impl Ends {
         encryption: &EncryptionArgs,
     ) -> Result<Stores, Failure> {
         let is_download = !matches!(self.to, PathOrUri::Uri(_));
-        let transfer = match if is_download {
+        let mut transfer = match if is_download {
             &self.from_remote
         } else {
             &self.to_remote
@@ -92,6 +92,9 @@ impl Ends {
             Some(remote) => TransferClient::new(Arc::clone(remote), parallel as usize),
             None => transfer_client(s3, direct, parallel)?,
         };
+        if !is_download {
+            transfer.s3 = Arc::new(transfer.s3.needing_present());
+        }
         let relayed_source = match (&self.from, &self.from_remote) {
             _ if is_download => None,
             (_, Some(remote)) => Some(Arc::clone(remote)),

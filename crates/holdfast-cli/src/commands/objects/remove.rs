@@ -45,7 +45,7 @@ pub struct RmArgs {
     #[arg(long)]
     pub bypass_governance: bool,
     /// With --all-versions: do not ask
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
     /// Do not print deleted objects
     #[arg(short, long)]
@@ -67,7 +67,7 @@ pub async fn run(rm: RmArgs, json: bool) -> Result<(), Failure> {
         ));
     }
     let conditions = Vec::from_iter(rm.if_match.clone().map(|etag| ("if-match", etag)));
-    let s3 = rm.s3.client()?.with_conditions(conditions);
+    let s3 = rm.s3.client()?.with_conditions(conditions).needing_present();
     let mut out = Printer::for_changes(json);
     for uri in &rm.uris {
         let mut print_removed = |key: &str| {
@@ -148,7 +148,7 @@ async fn remove_versions(rm: &RmArgs, json: bool) -> Result<(), Failure> {
         if !rm.recursive {
             uri.object()?;
         }
-        let rest = rm.rest.client(&rm.s3)?;
+        let rest = rm.rest.client(&rm.s3)?.needing_present();
         if rm.version_id.is_some() {
             let version = uri.clone().with_version(rm.version_id.clone());
             // Removing a mistyped id would succeed, so we look it up first. An access key without read rights skips

@@ -84,7 +84,7 @@ pub async fn run(mv: MvArgs, json: bool) -> Result<(), Failure> {
     };
     let mut run = MoveRun {
         args: &mv,
-        s3: mv.s3.client()?,
+        s3: mv.s3.client()?.needing_present(),
         mover: ObjectMover::new(&mv.s3.trusted_endpoints()?, mv.s3.credentials()?, mv.overwrite)?,
         out: Printer::for_changes(json),
         moved: 0,
@@ -139,7 +139,11 @@ impl MoveRun<'_> {
         }
         self.require_distinct_targets(from, to).await?;
         let spinner = Spinner::new(self.args.quiet || self.out.is_json());
-        let (s3, mover, parallel) = (self.args.s3.client()?, self.mover.clone(), self.args.parallel as usize);
+        let (s3, mover, parallel) = (
+            self.args.s3.client()?.needing_present(),
+            self.mover.clone(),
+            self.args.parallel as usize,
+        );
         let mut walk = ObjectWalk::new(&s3, from);
         while let Some(page) = walk.next().await? {
             let mut steps = Vec::new();

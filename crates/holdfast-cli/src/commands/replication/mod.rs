@@ -36,7 +36,7 @@ pub enum ReplicationCommand {
         #[arg(long, short = 'n')]
         dry_run: bool,
         /// Do not ask
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
     CopySettings(copy_settings::CopySettingsArgs),

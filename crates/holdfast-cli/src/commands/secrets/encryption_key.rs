@@ -29,7 +29,7 @@ pub enum EncryptionKeyCommand {
         /// Name of the key
         name: String,
         /// Do not ask
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
         rest: RestArgs,

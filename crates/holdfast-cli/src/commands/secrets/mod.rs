@@ -71,7 +71,7 @@ pub enum SecretCommand {
         #[arg(long)]
         skip_down: bool,
         /// Do not ask
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
         rest: RestArgs,

@@ -34,7 +34,7 @@ pub struct LockArgs {
     #[arg(long, requires = "retain")]
     pub bypass_governance: bool,
     /// Do not ask before a retention in the mode compliance
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
     #[command(flatten)]
     pub s3: S3Args,

@@ -42,10 +42,10 @@ pub struct RewindArgs {
     #[arg(long)]
     pub keep_new: bool,
     /// Change nothing; list all that would change
-    #[arg(long)]
+    #[arg(short = 'n', long)]
     pub dry_run: bool,
     /// Do not ask
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
     /// Objects at a time
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=64))]
@@ -90,6 +90,24 @@ impl Tally {
         self.restored + self.undeleted + self.deleted
     }
 
+    /// Fails if a finished rewind has left objects as they were, because their past is unknown.
+    fn require_complete(&self) -> Result<(), Failure> {
+        if self.unknown == 0 {
+            return Ok(());
+        }
+        let failure = Failure::new(
+            format!(
+                "{} could not be rewound, because versions of that time may have expired",
+                counted(self.unknown, "object")
+            ),
+            "list them with --dry-run; choose a later time, or restore a backup",
+        );
+        Err(match self.count() {
+            0 => failure,
+            count => failure.changes(Changes::Partial(format!("rewound: {}", counted(count, "object")))),
+        })
+    }
+
     fn in_words(&self) -> String {
         format!(
             "{} overwritten and {} deleted come back ({}), {} newer get a delete marker",
@@ -116,7 +134,7 @@ struct Rewind<'a> {
 }
 
 pub async fn run(args: RewindArgs, json: bool) -> Result<(), Failure> {
-    let rest = args.rest.client_without_timeout(&args.s3)?;
+    let rest = args.rest.client_without_timeout(&args.s3)?.needing_present();
     let (uri, to) = (&args.uri, args.to);
     let rewind = Rewind {
         args: &args,
@@ -139,7 +157,12 @@ pub async fn run(args: RewindArgs, json: bool) -> Result<(), Failure> {
             Some(_) => format!("nothing of {uri} can be rewound to {to}"),
         };
         out.line(text, || planned.json(&args))?;
-        return out.finish();
+        out.finish()?;
+        return if args.dry_run {
+            Ok(())
+        } else {
+            planned.require_complete()
+        };
     }
     if args.dry_run || !json {
         out.line(format!("back to {to}: {}", planned.in_words()), || planned.json(&args))?;
@@ -160,7 +183,8 @@ pub async fn run(args: RewindArgs, json: bool) -> Result<(), Failure> {
     let done = rewind.apply(planned.count(), &mut out).await?;
     let text = format!("rewound {} of {uri} to {to}", counted(done.count(), "object"));
     out.line(text, || done.json(&args))?;
-    out.finish()
+    out.finish()?;
+    done.require_complete()
 }
 
 impl Rewind<'_> {

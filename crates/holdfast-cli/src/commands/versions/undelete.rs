@@ -3,7 +3,7 @@
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use holdfast_client::HfUri;
-use holdfast_client::rest::{RestAnswer, RestClient};
+use holdfast_client::rest::{KeySelection, RestAnswer, RestClient};
 use holdfast_client::types::versions::Undeleted;
 use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::{Changes, Exit, Failure};
@@ -30,7 +30,7 @@ pub struct UndeleteArgs {
 }
 
 pub async fn run(args: UndeleteArgs, json: bool) -> Result<(), Failure> {
-    let rest = args.rest.client(&args.s3)?;
+    let rest = args.rest.client(&args.s3)?.needing_present();
     let mut out = Printer::for_changes(json);
     let mut count = 0;
     let mut print = |answer: RestAnswer<Undeleted>| {
@@ -50,7 +50,7 @@ pub async fn run(args: UndeleteArgs, json: bool) -> Result<(), Failure> {
             } else {
                 uri.object()?;
                 match rest.undelete(uri).await {
-                    Err(failure) if failure.has_code("no_such_object") => return Err(nothing_left(uri)),
+                    Err(failure) if failure.has_code("no_such_object") => return Err(not_an_object(&rest, uri).await),
                     answer => print(answer?)?,
                 }
             }
@@ -95,12 +95,23 @@ async fn undelete_tree(
     Err(nothing_left(uri))
 }
 
+/// The failure for a key without versions, which may be the name of a folder.
+async fn not_an_object(rest: &RestClient, uri: &HfUri) -> Failure {
+    let folder = format!("{}/", uri.key.trim_end_matches('/'));
+    match rest.versions(&uri.bucket, KeySelection::Prefix(&folder), None).await {
+        Ok(page) if !page.versions.is_empty() => nothing_left(uri).with_advice(format!(
+            "it is a folder, which needs -r: `holdfast undelete -r {}`",
+            uri.quoted()
+        )),
+        _ => nothing_left(uri),
+    }
+}
+
 fn nothing_left(uri: &HfUri) -> Failure {
     Failure::new(
         format!("{uri} has no deleted version that could come back"),
         format!(
-            "see what is left with `holdfast ls --versions -r {}`; a folder needs -r, and a key that sees the past misses \
-             later deletions",
+            "see what is left with `holdfast ls --versions -r {}`. What has no version there comes back only from a backup",
             uri.quoted()
         ),
     )

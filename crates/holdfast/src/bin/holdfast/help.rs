@@ -7,6 +7,7 @@ use clap::{Command, CommandFactory, FromArgMatches};
 use holdfast_terminal::input::flags::{empty_variables_note, with_common_rules};
 
 use crate::cli::Cli;
+use crate::tips;
 
 const GROUPS: [(&str, &str); 8] = [
     ("Run a server", "server dev gateway"),
@@ -22,38 +23,13 @@ const GROUPS: [(&str, &str); 8] = [
     ("Your shell", "setup env shell completions"),
 ];
 
-/// Commands and flags that people know from other tools, each with a tip on what to write instead.
-const TIPS: [(&str, &str); 4] = [
-    ("status", "`holdfast cluster status` shows the state of the cluster"),
-    (
-        "mirror",
-        "`holdfast sync FROM TO` copies what differs, and with --delete removes the rest",
-    ),
-    ("s3", "leave out `s3`, as in `holdfast ls s3://BUCKET`"),
-    (
-        "--endpoint-url",
-        "write the flag after the command, as in `holdfast ls --endpoint-url URL`",
-    ),
-];
-
 /// Parses the arguments of this process, or prints the help and exits.
 pub fn parse(words: Vec<OsString>) -> Cli {
     let mut command = grouped(with_common_rules(Cli::command()));
     let mut matches = command
         .try_get_matches_from_mut(&words)
-        .unwrap_or_else(|error| with_empty_variables(with_tip(error, &words)).exit());
+        .unwrap_or_else(|error| with_empty_variables(tips::improve(error, &mut command, &words)).exit());
     Cli::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.format(&mut command).exit())
-}
-
-/// Replaces clap's "did you mean" with a tip from `TIPS`, because clap would suggest `stat` for `status`.
-fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
-    let first = words.iter().skip(1).find(|word| *word != "--json");
-    let first = first.and_then(|word| word.to_str()?.split('=').next());
-    if let Some((_, tip)) = TIPS.iter().find(|(word, _)| Some(*word) == first) {
-        error.remove(ContextKind::SuggestedSubcommand);
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![(*tip).into()]));
-    }
-    error
 }
 
 /// Says that a missing flag's variable is empty.

@@ -6,6 +6,7 @@ mod help;
 #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
 #[expect(unsafe_code, reason = "the resolver of the C library has no safe interface")]
 mod resolver;
+mod tips;
 
 use std::ops::ControlFlow;
 use std::process::ExitCode;

@@ -1,5 +1,7 @@
 //! Finds the changes of a bucket that the cluster would refuse.
 
+use std::collections::BTreeSet;
+
 use holdfast_client::types::versions::VersioningState;
 use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRule, NotificationRules};
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
@@ -13,6 +15,7 @@ use crate::commands::apply::grammar::FieldRule;
 use crate::commands::apply::steps::{changed_configurations, switches_in_the_way};
 use crate::commands::apply::tables::{AuditFields, BucketFields, DEFAULT_COPIES, NO_ACLS, Section};
 use crate::commands::apply::values::{named_code, refused};
+use crate::commands::buckets::rule_flags::RuleFlag;
 
 /// Warns if a new bucket gets fewer copies beside a witness than it declares, or cannot lose a machine. The server's
 /// preview does so for the buckets that exist.
@@ -136,6 +139,25 @@ impl EntryCheck<'_> {
                 "it is false, but the policy or the ACL is public",
                 "change one of them",
             );
+        }
+    }
+
+    /// Refuses `expire = false` and the like while a rule that the file does not declare goes on doing the same.
+    pub(super) fn undeclared_rules(&mut self, new: &BucketFields, named: &BTreeSet<&str>) {
+        for (field, days, flag) in [
+            ("expire", new.expire, RuleFlag::Expire),
+            ("keep_versions", new.keep_versions, RuleFlag::KeepVersions),
+            ("abort_uploads", new.abort_uploads, RuleFlag::AbortUploads),
+        ] {
+            if days.is_none()
+                && named.contains(field)
+                && !named.contains("lifecycle")
+                && let Some(rule) = flag.rules_in(&new.lifecycle).next()
+            {
+                let why = format!("it is false, but {}", flag.in_words(&new.lifecycle, rule));
+                let advice = "declare the rules that shall stay in lifecycle, or end all with lifecycle = false";
+                self.refuse(field, why, advice);
+            }
         }
     }
 

@@ -54,9 +54,11 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
         match entry.sides() {
             EntrySides::Buckets(old, new) if entry.action != EntryAction::NotInFile => {
                 check.bucket_references(old, new);
-                if declared[&Section::Buckets][&entry.name].named.contains("public") {
+                let named = &declared[&Section::Buckets][&entry.name].named;
+                if named.contains("public") {
                     check.private_bucket(new);
                 }
+                check.undeclared_rules(new, named);
             }
             EntrySides::Audit(old, new) => check.audit(old, new),
             _ => {}

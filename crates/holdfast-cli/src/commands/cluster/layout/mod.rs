@@ -151,10 +151,10 @@ pub enum LayoutCommand {
 #[derive(Args, Debug)]
 pub struct ChangeArgs {
     /// Do not ask
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
     /// Only show what would happen
-    #[arg(long)]
+    #[arg(short = 'n', long)]
     pub dry_run: bool,
     /// Return before the data have moved
     #[arg(long)]
@@ -172,7 +172,7 @@ pub struct LastResortArgs {
     #[arg(long)]
     give_up: bool,
     /// Also do without a majority. The dead machines must never run again
-    #[arg(long)]
+    #[arg(short, long)]
     force: bool,
 }
 

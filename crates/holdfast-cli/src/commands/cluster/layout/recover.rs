@@ -43,10 +43,10 @@ const ALL_PHASES: [ChangePhase; 5] = [
 #[derive(Args, Debug)]
 pub struct RecoverArgs {
     /// Do not ask. This alone never gives up data, and admits no node
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
     /// Only show the proposal
-    #[arg(long)]
+    #[arg(short = 'n', long)]
     pub dry_run: bool,
     /// Return before the data are rebuilt
     #[arg(long)]
