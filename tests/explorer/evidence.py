@@ -4,7 +4,7 @@ As in `damage/intact.py`, a file consists of units that each have a checksum. A 
 every copy of its file.
 
 **Weak**: the bytes of a removed row stay in its file. They count as intact, unless a journal shows that a former home has dropped the
-record of an object without versions.
+record of an object or a version.
 """
 
 import re
@@ -20,6 +20,8 @@ UNIT_STARTS = re.compile(rb"LSM\x03|BLOB|META|" + re.escape(files.BATCH_TRAILER)
 TRACE_BYTES = 32
 # A journal's item that removes a record, up to the name in its key: the tags, the keyspace, three lengths, the partition and the bucket.
 RECORD_REMOVAL = rb"\x02\x01\x00\x02\x00{7}..\x00{8}.{12}"
+# This byte precedes the name in the key of a version.
+VERSION_TAG = b"\xfe"
 
 
 def stores(directories):
@@ -43,9 +45,10 @@ def new_traces(name, before, after):
     return {trace for found in re.finditer(mark, after) if (trace := after[found.start() : found.end() + TRACE_BYTES]) not in before}
 
 
-def after_removal(name, journal):
-    """The journal behind the last removal of an object's record, or None if there is no such removal."""
-    ends = [found.end() for found in re.finditer(RECORD_REMOVAL + re.escape(name.encode()) + b"\0\0", journal, re.DOTALL)]
+def after_removal(name, version, journal):
+    """The journal behind the last removal of the record of an object or its version, or None if there is no such removal."""
+    key = VERSION_TAG * bool(version) + name.encode() + b"\0\0" + bytes.fromhex(version)
+    ends = [found.end() for found in re.finditer(RECORD_REMOVAL + re.escape(key), journal, re.DOTALL)]
     return journal[ends[-1] :] if ends else None
 
 
@@ -75,12 +78,14 @@ class Evidence:
     def with_record(self, ledger, directories):
         """The subjects whose last write has an intact record in one of the directories."""
         found = set()
+        # The current object of a versioned key has the record of the version that its put has made.
+        versions = {id(write): subject.version for subject in ledger if subject.version for write in ledger[subject]}
         for store in stores(directories):
             rows, journal = self.intact(store), self.intact(store, ["*.jnl"])
             for subject in ledger:
                 write = ledger.last(subject)
-                may_be_dropped = self.trusts_removals and subject.kind == "object" and write.state and not subject.version
-                later = after_removal(subject.name, journal) if may_be_dropped else None
+                may_be_dropped = self.trusts_removals and subject.kind == "object" and write.state
+                later = after_removal(subject.name, versions.get(id(write), ""), journal) if may_be_dropped else None
                 if any(trace in (rows if later is None else later) for trace in write.traces):
                     found.add(subject)
         return found

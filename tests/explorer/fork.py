@@ -35,13 +35,24 @@ class Fork:
         self.away = set(world.stopped) - restored
         self.snapshot_at, self.restore_at = max(world.snapshot_at[member] for member in restored), len(world.starts)
         self.exposures = self.count_exposures()
+        # For each other member that was emptied after the restore, how many starts there had been by then.
+        self.emptied_at = {}
+
+    def note_emptied(self, member):
+        if member not in self.restored:
+            self.emptied_at.setdefault(member, len(self.world.starts))
+
+    def starts_since_restore(self):
+        """An emptied member has neither the later history nor the memory that exposes a snapshot, so its starts do not count."""
+        for number, start in enumerate(self.world.starts[self.restore_at :], self.restore_at):
+            yield start._replace(members=start.members - {member for member, at in self.emptied_at.items() if at <= number})
 
     def count_exposures(self):
         return sum(machine.log.read_bytes().count(self.EXPOSED) for machine in self.world.machines.values())
 
     def undone(self, ledger, seen):
         """The subjects that the limit excuses. Once the others have returned, the histories merge, so nothing may be missing."""
-        before, after = self.world.starts[self.snapshot_at : self.restore_at], self.world.starts[self.restore_at :]
+        before, after = self.world.starts[self.snapshot_at : self.restore_at], list(self.starts_since_restore())
         if self.count_exposures() > self.exposures or can_expose(self.restored, before, after, self.world.ever_shelved):
             return set()
         is_merged = any(start.members & self.away for start in after) and not self.away & self.world.ever_shelved

@@ -117,6 +117,20 @@ def test_a_record_that_a_former_home_has_dropped_is_no_copy(tmp_path):
         assert evidence.Evidence().with_record(written, [tmp_path]) == {KEPT}
 
 
+def test_only_the_dropped_version_is_no_copy(tmp_path):
+    written, journal, judge = Ledger(), tmp_path / "store/rows/0.jnl", evidence.Evidence()
+    earlier, later = (KEPT._replace(version=digit * 32) for digit in "ab")
+    written.note(earlier, Write("old", traces={b"first"}))
+    written.note(later, current := Write("new", traces={b"second"}))
+    written.note(KEPT, current)
+    journal.parent.mkdir(parents=True)
+    judge.trusts_removals = True
+    for dropped, kept in ((earlier, {later, KEPT}), (later, {earlier})):
+        removal = struct.pack("<BBBQHII", 2, 1, 0, 2, 37, 0, 0) + b"p" * 12 + b"\xfekept-1\0\0" + bytes.fromhex(dropped.version)
+        journal.write_bytes(b"first second" + removal + files.BATCH_TRAILER)
+        assert judge.with_record(written, [tmp_path]) == kept
+
+
 def test_a_false_status_is_seen(ledger):
     for is_green, seen in ((True, RIGHT), (False, RIGHT | {KEPT: BROKEN})):
         oracle.check_status(is_green, ledger, seen)

@@ -43,6 +43,10 @@ STORIES = [
     pytest.param("one-node 7128: rot-body a; flip-journal a; zero-journal a", marks=SOAK),
     # The advice was to restore two deleted objects, whose rotten chunks were not collected yet.
     pytest.param("three-nodes 7151: rot-piece a c; lose b; interrupt 1 1743", marks=SOAK),
+    # The advice was to restore objects while four refills had not ended, and before any loss was proven.
+    pytest.param(
+        "six-disks 8025: stop a-d1 a-d3 a-d4 a-d6; rot-body a-d2 a-d5; wipe a-d1 a-d3 a-d4 a-d6; rot-piece a-d2 a-d5", marks=SOAK
+    ),
     # This one has always held. It guards the salvage of a single node, with an interruption.
     "one-node 3: zero-journal a; interrupt 1 30",
 ]

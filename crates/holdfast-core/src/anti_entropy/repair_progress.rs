@@ -60,6 +60,8 @@ pub(crate) struct RepairProgress {
     damaged: Vec<(Space, KeyRange)>,
     /// The damaged ranges that have become readable again, but whose bodies have not been checked.
     recovered: Vec<KeyRange>,
+    /// The damaged chunks that no object needs. The scrub has counted each once, and the final report leaves them out.
+    unneeded_chunks: BTreeSet<ChunkId>,
     /// The member with which the repair on demand is comparing.
     comparing: Option<NodeId>,
     /// Whether the current comparison was complete, or `None` while it is running.
@@ -93,7 +95,8 @@ impl RepairProgress {
         };
     }
 
-    pub(crate) const fn end(&mut self, now_ms: u64) {
+    pub(crate) fn end(&mut self, now_ms: u64) {
+        self.report.damaged = self.report.damaged.saturating_sub(self.unneeded_chunks.len() as u64);
         self.report.is_running = false;
         self.report.ended_ms = now_ms;
         self.report.stage = RepairStage::Over;
@@ -222,7 +225,9 @@ impl RepairProgress {
 
     /// Stops waiting for the repair of a chunk that no object needs.
     pub(crate) fn chunk_repair_dropped(&mut self, chunk: ChunkId) {
-        self.repairing_chunks.remove(&chunk);
+        if self.repairing_chunks.remove(&chunk) && self.unneeded_chunks.len() < FAILED_MAX {
+            self.unneeded_chunks.insert(chunk);
+        }
     }
 
     pub(crate) fn chunk_repair_failed(&mut self, header: &ChunkHeader) {

@@ -3,7 +3,7 @@
 //! **Invariant**: a finding that needs action is the problem, or is listed among the others, or is a consequence of
 //! a cause that is shown.
 
-use holdfast_client::types::advice::Advice;
+use holdfast_client::types::advice::{Advice, StepKind};
 
 use super::outage::Outage;
 use super::proposal::{RecoveryPlan, RecoveryStep};
@@ -77,10 +77,10 @@ impl ClusterHealth<'_> {
             let has_failure = causes.iter().any(|one| takes_copies(one.kind) && !is_planned(one.kind));
             causes.retain(|one| !is_consequence(one.kind) || (one.kind == FindingKind::CatchingUp && !has_failure));
         }
-        // While refills make requests fail, no repair or salvage can judge a loss. So their way out comes first.
-        let has_way_out = |one: &HealthFinding| one.kind == FindingKind::Refilling && one.advice.ways.len() > 1;
-        if causes.iter().any(has_way_out) && findings.iter().any(|one| one.kind == FindingKind::Unavailable) {
-            causes.sort_by_key(|one| one.advice == FindingKind::DataLoss.advice());
+        // While refills make requests fail, no repair or salvage can judge a loss. So a restore is advised last.
+        let is_refilling = self.members_up().any(|member| self.is_refilling(member));
+        if is_refilling && findings.iter().any(|one| one.kind == FindingKind::Unavailable) {
+            causes.sort_by_key(|one| one.advice.steps().any(|step| step.kind == StepKind::RestoreObjects));
         }
         if let Some(NextStep {
             advice, plan, is_ready, ..

@@ -250,6 +250,8 @@ fn names_of(servers: &[KeyHolder<'_>], is_meant: impl Fn(&KeyHolder<'_>) -> bool
 
 #[cfg(test)]
 mod tests {
+    use holdfast_client::types::advice::StepKind;
+
     use super::*;
 
     /// The first step for a node that has restarted beside a new Vault, while another node still has the key.

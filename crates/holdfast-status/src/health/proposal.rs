@@ -184,7 +184,7 @@ impl ClusterHealth<'_> {
                 &["Keep the old disks: `holdfast salvage OLD_DISK` saves from them what `holdfast repair` finds lost."]
             }
             RecoveryStep::Replace | RecoveryStep::Remove => &[
-                "No acknowledged write is lost.",
+                "No acknowledged write is lost, unless the disks that stay have damage that nobody has found yet.",
                 "Keep the old disks for `holdfast salvage OLD_DISK` until `holdfast repair` finds nothing lost.",
             ],
             RecoveryStep::TakeOver => &[

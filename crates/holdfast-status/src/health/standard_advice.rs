@@ -31,7 +31,11 @@ impl FindingKind {
                 let disks = AdviceStep::new(StepKind::BringBack, "bring back every disk that is out of service");
                 return Advice::first([disks, Step::Repair.into()])
                     .otherwise([AdviceStep::salvage_old_disks()])
-                    .otherwise([Step::RestoreObjects]);
+                    .otherwise([Step::RestoreObjects])
+                    .otherwise([
+                        Step::DeleteObjects.into(),
+                        AdviceStep::from(Step::Repair).followed_by(" again"),
+                    ]);
             }
             Self::ExpiryPaused => return Advice::first([Step::ResumeExpiry]),
             Self::NodeDown => {

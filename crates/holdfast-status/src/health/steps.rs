@@ -16,7 +16,8 @@ pub(super) const SPACE_IS_LOW: &str =
     "Space is low, and deletions free none until then: the command also works without new hardware.";
 
 /// The caution of advice to salvage the rows that members have set aside (rule U3).
-pub(super) const KEEP_OLD_COPIES: &str = "Remove no `old-copy-N` before that, unless you can do without its records.";
+pub(super) const KEEP_OLD_COPIES: &str = "If the salvage leaves objects out, follow its advice. Remove no `old-copy-N` \
+                                          before that, unless you can do without its records.";
 
 /// One directory of each of some members, which all lie on one machine.
 #[derive(Clone, Default, Debug)]

@@ -243,6 +243,7 @@ fn a_chunk_without_an_intact_copy_counts_until_its_object_is_deleted() {
     };
     must_put(&mut cluster, 2, b, deletion);
     assert_eq!(unhealed_count(&mut cluster), 0);
+    assert_eq!(cluster.nodes[a].0.repair().damaged, 0);
     assert!(!is_damaged(&cluster, a) && cluster.nodes[a].0.piece_stats().missing == 0);
     assert_eq!(pieces(&cluster, a), [Piece::Copy], "only the collector deletes it");
 }

@@ -1,5 +1,6 @@
 //! Tests that the status is calm while nothing is wrong, and that its advice fits the state.
 
+use holdfast_client::types::advice::StepKind;
 use holdfast_client::types::cluster::HealthVerdict::Ok;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::encryption::vault::VaultFault;

@@ -249,6 +249,12 @@ fn a_damaged_block_that_holds_up_refills_is_salvaged() {
     let mut story = Story::of(3).with_photos();
     (2..=3).for_each(|number| story.member(number).facts.insert(facts()).trust = Trust::Filling);
     assert!(!story.diagnosis().action().contains("salvage"));
+    story.report(1).unhealed = 5;
+    assert!(
+        !story.diagnosis().action().contains("restore"),
+        "no loss is proven during the refills"
+    );
+    story.report(1).unhealed = 0;
     story.report(1).damage.get_or_insert_default().is_lasting = true;
     story.proposes(None, "--as-last-copy");
     // What a repair could not heal meanwhile hid that way behind the advice to restore objects.

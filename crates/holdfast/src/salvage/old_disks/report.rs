@@ -117,6 +117,8 @@ pub struct SalvageReport {
     erasable: Option<Vec<String>>,
     /// Whether a member goes on waiting only because the operator has not agreed to free what is left out.
     is_freeing_refused: bool,
+    /// Whether this run has ended a member's wait for the salvage.
+    has_ended_wait: bool,
 }
 
 impl SalvageReport {
@@ -138,6 +140,7 @@ impl SalvageReport {
             consent,
             erasable: None,
             is_freeing_refused: false,
+            has_ended_wait: false,
         }
     }
 
@@ -238,6 +241,10 @@ impl SalvageReport {
         self.is_freeing_refused = true;
     }
 
+    pub const fn note_ended_wait(&mut self) {
+        self.has_ended_wait = true;
+    }
+
     /// The warning to confirm before records are brought back, or `None` if the preview has found none.
     pub fn warning_about_records(&self) -> Option<String> {
         let count = Some(self.count(ObjectFinding::Previewed)).filter(|count| *count > 0)?;
@@ -298,10 +305,12 @@ impl SalvageReport {
     }
 
     pub fn changes(&self) -> Changes {
-        if self.saved_count() == 0 {
-            return Changes::None;
+        let taken = (self.saved_count() > 0).then(|| format!("has taken {}, and keeps them", self.saved_text()));
+        let freed = (self.has_ended_wait).then(|| "no longer keeps data for these old records".to_owned());
+        match Vec::from_iter(taken.into_iter().chain(freed)) {
+            changes if changes.is_empty() => Changes::None,
+            changes => Changes::Partial(format!("the cluster {}", changes.join(". It "))),
         }
-        Changes::Partial(format!("the cluster has taken {}, and keeps them", self.saved_text()))
     }
 
     pub fn interrupted_by(self, failure: Failure) -> Failure {
@@ -336,7 +345,10 @@ impl SalvageReport {
             _ => format!("{} lost, {} not readable now", grouped(lost), grouped(unavailable)),
         };
         if self.checked > 0 || self.unlisted_buckets.is_empty() {
-            lines.push(format!("Checked {}: {found}.", amount(self.checked, "object")));
+            lines.push(format!(
+                "Checked {} that the cluster lists: {found}.",
+                amount(self.checked, "object")
+            ));
         }
         if !self.unlisted_buckets.is_empty() {
             lines.push(format!("Could not check {}.", some_of(&self.unlisted_buckets)));

@@ -69,6 +69,8 @@ pub fn end_wait(disks: &[SourceDisk], report: &mut SalvageReport, is_confirmed: 
             let what = format!("{} is salvaged, but its member cannot be told: {error}", path.display());
             let advice = "run the same command as the server's user, or remove that directory";
             Failure::new(what, advice).exit(Exit::Partly).changes(Changes::Unknown)
-        })
+        })?;
+        report.note_ended_wait();
+        Ok(())
     })
 }

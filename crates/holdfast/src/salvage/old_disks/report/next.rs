@@ -46,7 +46,7 @@ impl SalvageReport {
         Some(match refusals.iter().find_map(|unsettled| unsettled.refusal) {
             _ if self.count(ObjectFinding::Previewed) > 0 => (
                 format!(
-                    "{} can be brought back",
+                    "{} can be brought back, as far as the old disks have their data intact",
                     amount(self.count(ObjectFinding::Previewed), "record")
                 ),
                 Advice::first([self
@@ -96,9 +96,14 @@ impl SalvageReport {
             (self.again(&["OLD_DISK"])).followed_by(", if there are further old disks or members that are down");
         let earlier =
             (self.again(&["--accept-earlier"])).followed_by(", which puts back the earlier objects above for good");
+        let restore = AdviceStep::restore_objects("the lost and the incomplete objects above");
         Advice::first([further])
             .otherwise((self.count(ObjectFinding::Earlier) > 0).then_some(earlier))
-            .otherwise([AdviceStep::restore_objects("the lost and the incomplete objects above")])
+            .otherwise(
+                [restore]
+                    .into_iter()
+                    .chain(self.is_freeing_refused.then(|| self.again(&[]))),
+            )
     }
 
     /// Adds the ways to end a member's wait for the salvage although objects are left out (rule U3).
