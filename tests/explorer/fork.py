@@ -38,9 +38,12 @@ class Fork:
         # For each other member that was emptied after the restore, how many starts there had been by then.
         self.emptied_at = {}
 
-    def note_emptied(self, member):
-        if member not in self.restored:
-            self.emptied_at.setdefault(member, len(self.world.starts))
+    def note_step(self, step):
+        for member in set(step.words) - self.restored:
+            if step.verb in ("wipe", "swap"):
+                self.emptied_at.setdefault(member, len(self.world.starts))
+            elif step.verb == "restore":
+                self.emptied_at.pop(member, None)
 
     def starts_since_restore(self):
         """An emptied member has neither the later history nor the memory that exposes a snapshot, so its starts do not count."""

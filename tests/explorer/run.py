@@ -111,8 +111,8 @@ class Run:
             hides_all = self.struck <= set(step.words)
             self.restored |= {subject for subject in self.ledger if self.ledger.last(subject).is_destroyed} if hides_all else destroyed
             self.note_fork(set(step.words).intersection(self.world.snapshots, self.world.present()))
-        for member in step.words if self.fork and step.verb in ("wipe", "swap") else ():
-            self.fork.note_emptied(member)
+        if self.fork:
+            self.fork.note_step(step)
         self.struck.update(step.words)
         self.log(f"destroys the last record of {len(destroyed)} subjects")
 

@@ -391,6 +391,7 @@ pub const fn input_kind(input: &Input) -> &'static str {
         Input::GiveUpRefill => "give up",
         Input::AcceptEmptyRegistry => "accept empty registry",
         Input::UnsalvagedRows(_) => "unsalvaged rows",
+        Input::OldRowsMarked => "old rows marked",
         Input::Abandon(_) => "abandon",
         Input::Pinged(..) => "ping",
         Input::Link(..) => "link",

@@ -93,9 +93,10 @@ pub enum Input {
     GiveUpRefill,
     /// An operator accepts that giving up this node's refill leaves no bucket and no access key (rule U4).
     AcceptEmptyRegistry,
-    /// Whether rows that this node has set aside wait for a salvage, from now on (rule U3). It also answers
-    /// [`crate::wire::effect::Notice::OldRowsNeedSalvage`].
+    /// Whether rows that this node has set aside wait for a salvage, from now on (rule U3).
     UnsalvagedRows(bool),
+    /// The runtime has marked the set-aside rows as unsalvaged, as a notice has asked it to.
+    OldRowsMarked,
     /// The result of an [`Effect::ReadOldRecords`]. `None`: the disk has failed.
     OldRecords(Option<Box<OldRecords>>),
     /// An operator offers a record or a chunk from an old disk (rule R6). [`Effect::Salvaged`] follows.
@@ -234,6 +235,7 @@ impl NodeDispatch<'_> {
             Input::GiveUpRefill => self.step.disk_mut().give_up_refill(),
             Input::AcceptEmptyRegistry => self.step.disk_mut().accept_empty_registry(),
             Input::UnsalvagedRows(exist) => self.step.disk_mut().note_unsalvaged_rows(exist),
+            Input::OldRowsMarked => self.step.disk_mut().note_old_rows_marked(),
             Input::OldRecords(Some(page)) => OldRecordsOp::spawn(self.step.replica_mut(), *page),
             Input::OldRecords(None) => self.step.disk_mut().old_records_failed(),
             Input::Salvage(token, offer) => crate::salvage::spawn(self.step.replica_mut(), token, *offer),

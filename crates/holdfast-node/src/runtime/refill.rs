@@ -115,7 +115,7 @@ async fn mark_old_copies(inner: Weak<Inner>) {
         let marked = tokio::task::spawn_blocking(move || {
             mark_since_last_refill(&inner.data.join("store"))?;
             inner.check_set_aside_rows();
-            inner.feed(Input::UnsalvagedRows(inner.has_unsalvaged_rows()));
+            inner.feed(Input::OldRowsMarked);
             io::Result::Ok(())
         });
         let Ok(Err(cause)) = marked.await else { return };

@@ -159,14 +159,15 @@ impl Disk<'_> {
         self.state.has_unsalvaged_rows
     }
 
-    pub(crate) fn note_unsalvaged_rows(&mut self, exist: bool) {
+    pub(crate) const fn note_unsalvaged_rows(&mut self, exist: bool) {
         self.state.has_unsalvaged_rows = exist;
-        if self.state.mark == OldRowsMark::Requested {
-            self.state.mark = OldRowsMark::None;
-            let mut batch = Batch::default();
-            batch.remove(Space::Meta, MARK_DUE_KEY.to_vec());
-            self.write_changes(batch);
-        }
+    }
+
+    pub(crate) fn note_old_rows_marked(&mut self) {
+        self.state.mark = OldRowsMark::None;
+        let mut batch = Batch::default();
+        batch.remove(Space::Meta, MARK_DUE_KEY.to_vec());
+        self.write_changes(batch);
     }
 
     fn request_mark(&mut self) {

@@ -322,15 +322,12 @@ fn a_restart_repeats_the_request_for_a_mark_until_it_is_answered() {
     give_up(&mut cluster, &[a, b, c]);
     let snapshots = take_snapshots(&mut cluster, &[d]);
     roll_back(&mut cluster, snapshots);
-    for at in [a, b, c] {
-        cluster.feed(at, Input::UnsalvagedRows(true));
-    }
     for is_repeated in [true, false] {
         cluster.notices.clear();
         cluster.restart(d);
         cluster.pass_ms(10_000);
         assert_eq!(cluster.notices.contains(&Notice::OldRowsNeedSalvage), is_repeated);
-        cluster.feed(d, Input::UnsalvagedRows(true));
+        cluster.feed(d, Input::OldRowsMarked);
     }
 }
 
