@@ -77,7 +77,9 @@ def start(run, step):
 def homeless(run):
     """The objects that the last salvage has found without their bucket, or without its versioning."""
     salvages = [done for done in run.shell.outcomes if done.arguments[0] == "salvage"]
-    return [line for done in salvages[-1:] for line in done.lines if line.get("finding") == "without_bucket"]
+    # A way may salvage several sources, so the advice to create buckets need not come from the last of them.
+    found = ([line for line in done.lines if line.get("finding") == "without_bucket"] for done in reversed(salvages))
+    return next(filter(None, found), [])
 
 
 def create_bucket(run, _step):
