@@ -47,6 +47,8 @@ STORIES = [
     pytest.param(
         "six-disks 8025: stop a-d1 a-d3 a-d4 a-d6; rot-body a-d2 a-d5; wipe a-d1 a-d3 a-d4 a-d6; rot-piece a-d2 a-d5", marks=SOAK
     ),
+    # The last member had chunks of buckets that the registry had lost, and its handover waited for those for ever.
+    pytest.param("witness 9390: grow d; lose a b w; zero-journal d", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.
     "one-node 3: zero-journal a; interrupt 1 30",
 ]

@@ -16,7 +16,7 @@ use holdfast_core::wire::message::{Message, Refusal};
 use holdfast_core::wire::request::{Answer, Put, PutValue, Request, WriteChunk};
 use holdfast_store::MemoryStore;
 
-use super::one_chunk::{body, chunk, coded, commit, happens, is_read, write};
+use super::one_chunk::{body, chunk, coded, commit, copied, happens, is_at_rest, is_read, pieces, write};
 use crate::members::edits;
 use crate::one_key::{
     four_nodes, four_nodes_with_bucket, must_put, place, put_without, read, register_bucket, stored, value,
@@ -185,6 +185,29 @@ fn the_registry_never_returns_from_an_old_copy() {
     cluster.feed(a, Input::AcceptEmptyRegistry);
     give_up(&mut cluster, &[a, b, c]);
     assert!(cluster.nodes[a].0.registry().bucket("bucket").is_none());
+}
+
+/// The handover waited for the registry to name the bucket of a chunk, so the layout kept changing for ever.
+#[test]
+fn the_chunks_of_a_lost_bucket_hold_up_no_change() {
+    let (mut cluster, [a, b, c, d]) = copied::<4>(None);
+    write(&mut cluster, a);
+    let snapshots = take_snapshots(&mut cluster, &[a, b, c]);
+    cluster.loses = |_, _, message| matches!(message, Message::Compare { .. });
+    roll_back(&mut cluster, snapshots);
+    cluster.isolate(d);
+    cluster.loses = |_, _, _| false;
+    cluster.feed(a, Input::AcceptEmptyRegistry);
+    give_up(&mut cluster, &[a, b, c]);
+    let removal = LayoutChange {
+        gives_up: true,
+        ..edits(&[Remove(node_at(d))])
+    };
+    cluster.change(a, removal).expect("chosen");
+    assert!(happens(&mut cluster, REFILL_MS, |cluster| is_at_rest(
+        cluster.nodes[a].0.layout()
+    )));
+    assert!(cluster.nodes[a].0.registry().bucket("bucket").is_none() && !pieces(&cluster, a).is_empty());
 }
 
 #[test]
