@@ -100,7 +100,7 @@ def test_removed_versions_hide_no_later_one_with_the_same_date(site, new_site, w
         listing = client.list_object_versions(Bucket="photos")
         return {one["VersionId"]: one for one in listing.get("Versions", []) + listing.get("DeleteMarkers", [])}
 
-    put(s3, "photos", "cat")
+    first = put(s3, "photos", "cat")
     clock.set("-25")
     ids = [write(removed == "markers") for _ in range(3)]
     wait_for_status(lambda: versions(there), lambda found: len(found) == 4)
@@ -111,7 +111,8 @@ def test_removed_versions_hide_no_later_one_with_the_same_date(site, new_site, w
     site.holdfast("bucket", "set", "photos", "--replicate-to", "offsite/photos", "--prefix", "c")
     wait_for(site, is_sent)
     newest = write(last == "marker", b"last")
-    assert versions(s3)[newest]["LastModified"] == versions(there)[ids[-1]]["LastModified"]
+    # Its date gives the write no rank above the first version's, just like those that the replica has kept.
+    assert versions(s3)[newest]["LastModified"] <= versions(there)[first]["LastModified"]
     until(lambda: versions(there).get(newest, {}).get("IsLatest"))
     assert not named(wait_for(site, is_sent))
     assert removed == "markers" or versions(there).keys() >= set(ids)

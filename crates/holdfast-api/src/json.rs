@@ -7,6 +7,7 @@ use holdfast_client::types::objects::{ClockEntry, SiblingJson};
 use holdfast_core::types::context::Context;
 use holdfast_core::types::dot_text::actor_text;
 use holdfast_core::types::record;
+use holdfast_node::clock::shown_date_ms;
 use http::StatusCode;
 use serde::Serialize;
 
@@ -51,7 +52,7 @@ pub(crate) fn version(sibling: &record::Sibling) -> SiblingJson {
         kind: if content.is_deletion() { DELETED } else { VALUE }.into(),
         size: content.size,
         etag: content.etag.clone(),
-        modified: time(sibling.modified_ms()),
+        modified: time(shown_date_ms(sibling.modified_ms())),
         headers: holdfast_s3::model::object_headers::shown(&content.headers),
     }
 }

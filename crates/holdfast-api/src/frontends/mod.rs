@@ -23,6 +23,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_node::clock::steady_since_ms;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features;
 use holdfast_objects::features::audit::AuditWriter;
@@ -248,6 +249,8 @@ impl Frontends {
                 stopping.clone(),
             ));
         }
+        // Objects that a wrong clock has dated were written before this start.
+        steady_since_ms();
         let jobs = features::start_jobs(&self.backend);
         let audit = AuditWriter::start(&self.backend);
         let renewals = self.tls.as_ref().map(TlsReloader::follow_files);

@@ -8,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::dot_text::dot_text;
 use holdfast_core::wire::request::{List, Listed, PageEntry};
+use holdfast_node::clock::shown_date_ms;
 use holdfast_node::cluster::PoolShare;
 use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
 use holdfast_objects::backend::Backend;
@@ -134,7 +135,7 @@ impl ListPager {
                             .map(|name| name.to_string()),
                         size: sibling.content.size,
                         etag: sibling.content.etag.clone(),
-                        modified: Some(messages::time(sibling.modified_ms())),
+                        modified: Some(messages::time(shown_date_ms(sibling.modified_ms()))),
                         dot: dot_text(sibling.dot),
                         siblings: messages::count(record.sibling_count()),
                         clock: Some(messages::clock(record.context())),
@@ -158,7 +159,7 @@ impl ListPager {
             version_id: Some(entry.version.to_string()),
             size: entry.size,
             etag: entry.etag,
-            modified: Some(messages::time(entry.modified_ms)),
+            modified: Some(messages::time(shown_date_ms(entry.modified_ms))),
             dot: dot_text(entry.dot),
             siblings: 1,
             clock: None,

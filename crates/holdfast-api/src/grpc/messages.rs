@@ -7,6 +7,7 @@ use holdfast_core::types::dot_text::{actor_text, dot_text};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{GetOutcome, PutOutcome};
+use holdfast_node::clock::{date_of_new_write_ms, shown_date_ms};
 use holdfast_objects::access;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::operations::ObjectRef;
@@ -98,7 +99,7 @@ pub(super) fn version(sibling: &Sibling) -> v1::Version {
         deleted: content.is_deletion(),
         size: content.size,
         etag: content.etag.clone(),
-        modified: Some(time(sibling.modified_ms())),
+        modified: Some(time(shown_date_ms(sibling.modified_ms()))),
         headers: holdfast_s3::model::object_headers::shown(&content.headers),
     }
 }
@@ -117,7 +118,7 @@ pub(super) fn outcome(object: ObjectRef<'_>, outcome: &PutOutcome) -> v1::WriteO
         version_id: object.written_name(outcome).map(|id| id.to_string()),
         dot: dot_text(outcome.dot),
         etag: outcome.etag.clone(),
-        modified: Some(time(outcome.dot.tick.millis())),
+        modified: Some(time(date_of_new_write_ms(outcome.dot))),
         siblings: outcome.siblings,
         context: object.token(&outcome.context),
         node: Some(names.node(outcome.coordinator)),
@@ -166,7 +167,7 @@ pub(super) fn bucket(backend: &Backend, bucket: &Bucket) -> v1::Bucket {
         name: bucket.name.clone(),
         id: bucket.settings.id.to_string(),
         owner: bucket.owner.clone(),
-        created: Some(time(bucket.created_ms)),
+        created: Some(time(shown_date_ms(bucket.created_ms))),
         n: quorums.n.into(),
         r: quorums.r.into(),
         w: quorums.w.into(),

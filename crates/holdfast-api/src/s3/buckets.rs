@@ -2,6 +2,7 @@
 
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::import::ImportState;
+use holdfast_node::clock::shown_date_ms;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::access;
 use holdfast_objects::buckets::{delete_bucket, ownership};
@@ -21,7 +22,9 @@ use super::{S3App, errors};
 impl Call {
     pub(super) async fn list_buckets(&self, query: BucketsQuery) -> S3Result<S3Response> {
         let all = access::visible_buckets(&self.app.backend, &self.caller).await?;
-        let entries = all.iter().map(|bucket| (bucket.name.as_str(), bucket.created_ms));
+        let entries = all
+            .iter()
+            .map(|bucket| (bucket.name.as_str(), shown_date_ms(bucket.created_ms)));
         Ok(buckets::list(
             &self.app.account_of(self.caller.bucket_owner().map(Into::into)),
             &query,

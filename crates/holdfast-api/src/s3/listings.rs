@@ -5,6 +5,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::UploadId;
 use holdfast_core::wire::format::content::ContentView;
 use holdfast_core::wire::request::{List, Listed, PageEntry, UploadInfo};
+use holdfast_node::clock::shown_date_ms;
 use holdfast_objects::access::{OpenBucket, WantedAction, ownership_of};
 use holdfast_objects::attributes::Attributes;
 use holdfast_objects::operations::{self, ObjectRef};
@@ -194,7 +195,7 @@ fn object_summary<'a>(bucket: &Bucket, key: &'a str, content: &ContentView<'a>, 
         etag: content.etag,
         owner: has_acls.then(|| Attributes::listed(content).owner()).flatten(),
         size: content.size,
-        modified_ms,
+        modified_ms: shown_date_ms(modified_ms),
         checksum: content.headers().find_map(checksum),
         version: None,
         details: ListedDetails::default(),
@@ -211,6 +212,6 @@ fn summary<'a>(bucket: &Bucket, upload: &'a UploadInfo) -> UploadSummary<'a> {
         },
         initiator: &upload.initiator,
         owner: Attributes::new(&upload.headers).owner().filter(|_| has_acls),
-        created_ms: upload.created_ms,
+        created_ms: shown_date_ms(upload.created_ms),
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use holdfast_core::types::ids::UploadId;
 use holdfast_core::wire::request::UploadPart;
-use holdfast_node::clock::unix_ms;
+use holdfast_node::clock::{shown_date_ms, unix_ms};
 use holdfast_objects::access::{OpenObject, WantedAction};
 use holdfast_objects::attributes::StoredHeaders;
 use holdfast_objects::operations::ObjectRef;
@@ -141,7 +141,7 @@ pub(super) fn part_result(part: &UploadPart) -> WriteResult<'_> {
     WriteResult {
         etag: &part.etag,
         size: part.size,
-        modified_ms: part.modified_ms,
+        modified_ms: shown_date_ms(part.modified_ms),
         checksum: Checksum::stored(&part.checksums),
     }
 }

@@ -9,6 +9,7 @@ use holdfast_core::types::ids::{UploadId, VersionId};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::WantedBodies;
+use holdfast_node::clock::date_of_new_write_ms;
 use holdfast_objects::attributes::{Attributes, shown_encryption};
 use holdfast_objects::backend::configurations::BucketFeature;
 use holdfast_objects::features::expiry::expiration;
@@ -40,7 +41,7 @@ impl Call {
         add_expiry_headers(
             object,
             written.size,
-            written.outcome.dot.tick.millis(),
+            date_of_new_write_ms(written.outcome.dot),
             &tags,
             response.headers_mut(),
         )

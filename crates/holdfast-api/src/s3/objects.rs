@@ -3,6 +3,7 @@
 use axum::body::Body;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::wire::request::WantedBodies;
+use holdfast_node::clock::date_of_new_write_ms;
 use holdfast_objects::access::{self, WantedAction};
 use holdfast_objects::attributes::{StoredHeaders, s3_lock};
 use holdfast_objects::backend::records::WriteOptions;
@@ -113,7 +114,7 @@ impl Call {
         Ok(self.add_write_headers(object, &written, response).await)
     }
 
-    pub(super) async fn object_attributes(&self, query: AttributesQuery) -> S3Result<S3Response> {
+    pub(super) async fn object_attributes(&self, mut query: AttributesQuery) -> S3Result<S3Response> {
         let opened = self.open(self.wanted()).await?;
         let (object, with_parts) = (self.object(&opened), query.wants("ObjectParts"));
         let found = match with_parts {
@@ -121,6 +122,7 @@ impl Call {
             false => object.get(WantedBodies::None).await?,
         };
         let found = object.unlock(found).await?;
+        query.preconditions = found.without_wrong_date(query.preconditions);
         let response = describe(&found, with_parts)?.attributes(&query)?;
         Ok(with_version(object.shown_name(found.version_name()), response))
     }
@@ -250,7 +252,12 @@ fn deleted(result: BackendResult<DeletedObject>, conditions: &WriteConditions) -
     }
 }
 
-pub(super) async fn send(object: ObjectRef<'_>, found: &FoundObject, options: ReadOptions) -> S3Result<Response<Body>> {
+pub(super) async fn send(
+    object: ObjectRef<'_>,
+    found: &FoundObject,
+    mut options: ReadOptions,
+) -> S3Result<Response<Body>> {
+    options.preconditions = found.without_wrong_date(options.preconditions);
     let (mut response, range) = describe(found, options.part_number.is_some())?.read(options)?;
     if found.sibling_count > 1 {
         response
@@ -294,7 +301,7 @@ fn object_result(written: &CommittedObject) -> WriteResult<'_> {
     WriteResult {
         etag: &written.outcome.etag,
         size: written.size,
-        modified_ms: written.outcome.dot.tick.millis(),
+        modified_ms: date_of_new_write_ms(written.outcome.dot),
         checksum: written.checksum.clone(),
     }
 }

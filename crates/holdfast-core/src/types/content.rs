@@ -1,10 +1,10 @@
 //! What a write stores: the metadata that listings and headers need, and where the body is.
 
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::types::ids::{Dot, PartId};
+use crate::types::ids::{Dot, PartId, Tick};
 use crate::types::lock::{LOCK_HEADER, Lock};
 
 pub use holdfast_types::amended_header::AmendedHeader;
@@ -43,19 +43,18 @@ pub struct Revision {
     pub is_found: bool,
 }
 
-/// The header with the date of a lifecycle job's delete marker or of an imported version, in Unix milliseconds. The
-/// ticks of such versions only order them (rules V9, M1).
+/// The header with the date of a sibling whose tick only orders it, in Unix milliseconds: a lifecycle job's delete
+/// marker, an imported version, or a write above a tick from the future (rules V9, M1, D1).
 pub const DATE_HEADER: &str = "holdfast-date";
 
+/// A tick is the date of its write if it is at most this far ahead of the clock. Clocks that count as right may differ
+/// by as much (rule S4), and their writes keep dates that rise with their order.
+const DATE_AHEAD_MAX_MS: u64 = 10_000;
+
 /// When a sibling was written, in Unix milliseconds.
-pub(crate) fn modified_ms<'a>(
-    dot: Dot,
-    kind: SiblingKind,
-    mut headers: impl Iterator<Item = (&'a str, &'a str)>,
-) -> u64 {
-    let has_date = kind == SiblingKind::Marker || dot.is_imported();
-    let date = has_date.then(|| headers.find(|(name, _)| *name == DATE_HEADER));
-    let date_ms = date.flatten().and_then(|(_, value)| value.parse().ok());
+pub(crate) fn modified_ms<'a>(dot: Dot, mut headers: impl Iterator<Item = (&'a str, &'a str)>) -> u64 {
+    let date = headers.find(|(name, _)| *name == DATE_HEADER);
+    let date_ms = date.and_then(|(_, value)| value.parse().ok());
     date_ms.unwrap_or(dot.tick.millis())
 }
 
@@ -231,6 +230,18 @@ impl Content {
             self.revision.headers,
             AmendedHeader::ALL.map(value),
         )
+    }
+
+    /// Stores the clock's time as the date of a write whose tick an earlier write of the key has pushed into the future
+    /// (rule D1). Any other write is dated by its tick, and loses a date that it has from a copy or an earlier attempt.
+    pub(crate) fn set_date(&mut self, tick: Tick, wall_ms: u64) {
+        let is_ahead = tick.millis() > wall_ms.saturating_add(DATE_AHEAD_MAX_MS);
+        // A deletion has no headers.
+        if is_ahead && self.kind != SiblingKind::Deleted {
+            self.set_header(DATE_HEADER, &wall_ms.to_string());
+        } else {
+            self.set_header(DATE_HEADER, "");
+        }
     }
 
     pub(crate) fn set_header(&mut self, name: &str, value: &str) {

@@ -35,11 +35,7 @@ impl Sibling {
     #[must_use]
     pub fn modified_ms(&self) -> u64 {
         let headers = self.content.headers.iter();
-        modified_ms(
-            self.dot,
-            self.content.kind,
-            headers.map(|(name, value)| (&**name, &**value)),
-        )
+        modified_ms(self.dot, headers.map(|(name, value)| (&**name, &**value)))
     }
 
     /// Adopts the amendments of another attempt at the same client write, because a later dot may replace that attempt

@@ -412,7 +412,7 @@ pub enum Answer {
 /// Everything that a coordinator knows of a write when it answers (rule Q1).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PutOutcome {
-    /// The dot of the write. Its tick is the object's modification time.
+    /// The dot of the write. Its tick is the object's date, unless it lies ahead of the clock (rule D1).
     pub dot: Dot,
     /// The version that was written, removed or amended.
     pub version: VersionId,

@@ -7,7 +7,7 @@ use holdfast_core::gossip::CLOCK_OFF_MS;
 use holdfast_core::registry::Registry;
 use holdfast_core::trusted_time::{TIME_SETTING, TimeVerdict, TrustedTime};
 use holdfast_core::types::bucket::Versioning;
-use holdfast_node::clock::unix_ms;
+use holdfast_node::clock::{steady_since_ms, unix_ms};
 use holdfast_s3::encoding::time::iso_date;
 use tracing::{info, warn};
 
@@ -59,6 +59,8 @@ pub(crate) async fn keep_time(backend: Arc<Backend>) {
     .await;
     let mut was_due = false;
     loop {
+        // Notices if the clock has been set back, for the dates of the objects that were written before.
+        steady_since_ms();
         let stored = stored_ms(backend.client.registry().setting(TIME_SETTING));
         let verdict = TimeVerdict::of(stored, unix_ms());
         let is_due = verdict != TimeVerdict::Fresh;

@@ -178,7 +178,8 @@ impl<'a> SourceObject<'a> {
         }
         let (source, tags) = opened?;
         let found = &source.found;
-        match (from.preconditions).evaluate(&found.sibling.content.etag, found.modified_ms()) {
+        let preconditions = found.without_wrong_date(from.preconditions.clone());
+        match preconditions.evaluate(&found.sibling.content.etag, found.modified_ms()) {
             PreconditionResult::Proceed => Ok((source, tags)),
             PreconditionResult::Failed | PreconditionResult::NotModified => Err(OperationError::PreconditionFailed),
         }

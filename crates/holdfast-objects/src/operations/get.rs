@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use holdfast_core::gossip::CLOCK_OFF_MS;
 use holdfast_core::types::bucket::Conflict;
 use holdfast_core::types::condition::amendment_count;
 use holdfast_core::types::content::{BodyForm, Manifest, ManifestPart};
@@ -13,8 +14,10 @@ use holdfast_core::types::record::Sibling;
 use holdfast_core::types::sealed::plain_bytes;
 use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{GetOutcome, ReadFault, WantedBodies};
+use holdfast_node::clock::{shown_date_ms, unix_ms};
 use holdfast_node::cluster::BodyReader;
 use holdfast_s3::error::ErrorCode::ServiceUnavailable;
+use holdfast_s3::model::preconditions::Preconditions;
 use holdfast_s3::model::versions::VersionName;
 
 use super::{ObjectRef, ResponseBody};
@@ -196,10 +199,23 @@ impl FoundObject {
         sibling_name(self.version, &self.sibling)
     }
 
-    /// When the sibling was written, in Unix milliseconds.
+    /// The sibling's Last-Modified as clients see it, in Unix milliseconds.
     #[must_use]
     pub fn modified_ms(&self) -> u64 {
-        self.sibling.modified_ms()
+        shown_date_ms(self.sibling.modified_ms())
+    }
+
+    /// Drops an `If-Modified-Since` that stems from a wrong clock. The client has that date from an earlier object of
+    /// this key, and every right date would look older to it.
+    #[must_use]
+    pub fn without_wrong_date(&self, mut preconditions: Preconditions) -> Preconditions {
+        preconditions.if_modified_since_s.take_if(|since_s| {
+            // The tick of a later write stays at the wrong date until the clock has passed that date (rule D1).
+            let (tick_ms, date_ms, now_ms) = (self.sibling.dot.tick.millis(), self.sibling.modified_ms(), unix_ms());
+            let is_ahead = tick_ms > now_ms + CLOCK_OFF_MS && *since_s > now_ms / 1_000;
+            is_ahead || (tick_ms > date_ms + CLOCK_OFF_MS && *since_s == tick_ms / 1_000)
+        });
+        preconditions
     }
 
     /// Where the chunks of the body are. `None` for a body without chunks.

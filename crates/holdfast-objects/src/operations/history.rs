@@ -10,7 +10,7 @@
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::Dot;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
-use holdfast_node::clock::unix_ms;
+use holdfast_node::clock::{shown_date_ms, unix_ms};
 use holdfast_s3::configuration::lifecycle::LifecycleRules;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::object_headers::is_stored;
@@ -424,7 +424,7 @@ impl<'a> VersionHistory<'a> {
             dot: listed.rank.dot,
             is_latest: listed.is_latest,
             is_marker: listed.is_marker,
-            modified_ms: listed.modified_ms,
+            modified_ms: shown_date_ms(listed.modified_ms),
             size: listed.content.size,
             etag: listed.content.etag.to_owned(),
             lock,

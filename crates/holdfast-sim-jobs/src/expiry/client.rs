@@ -1,5 +1,6 @@
 //! The client of one key. It puts, retags, locks, removes and reads versions while the rules expire them.
 
+use holdfast_core::gossip::CLOCK_OFF_MS;
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::{Retention, RetentionMode};
@@ -103,6 +104,7 @@ impl KeyClient {
             body.clone(),
             if is_kept { "keep" } else { "expire" },
         );
+        let sent_ms = unix_ms();
         let put = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
             let headers = vec![(Tags::HEADER.to_owned(), tags(tag).encode())];
@@ -125,10 +127,13 @@ impl KeyClient {
                     .trace(format_args!("n{node} puts {}: {unknown:?}", history.key));
             }
         };
+        let (tick_ms, lead_ms) = (outcome.dot.tick.millis(), self.site.clock_lead_ms());
+        let is_ahead = tick_ms + lead_ms > sent_ms + CLOCK_OFF_MS;
         let version = Version {
             id: outcome.version,
             body,
-            modified_ms: outcome.dot.tick.millis(),
+            modified_ms: tick_ms,
+            aging_from_ms: if is_ahead { sent_ms - lead_ms } else { tick_ms },
             has_home_quorum: outcome.hinted.is_empty(),
             stays_visible: is_kept,
             kept_until_ms: if is_kept { NEVER } else { 0 },

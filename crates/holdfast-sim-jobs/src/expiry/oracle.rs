@@ -35,8 +35,10 @@ pub(super) struct Rules {
 pub(super) struct Version {
     pub(super) id: VersionId,
     pub(super) body: Bytes,
-    /// Its `Last-Modified`, from which its age counts.
+    /// The time of its tick, which is the latest from which its age may count.
     pub(super) modified_ms: u64,
+    /// The earliest time from which its age may count. A put above a tick from the future is dated by the clock (rule D1).
+    pub(super) aging_from_ms: u64,
     /// Whether it was acknowledged without stand-ins, so that every majority of the homes has it.
     pub(super) has_home_quorum: bool,
     /// Its tag matches no rule, so it must not expire while it is current.
@@ -102,17 +104,17 @@ impl KeyHistory {
         if version.stays_visible {
             return NEVER;
         }
-        (after_days(version.modified_ms, rules.days_in(self.folder).0) - lead_ms).max(rules.from_ms)
+        (after_days(version.aging_from_ms, rules.days_in(self.folder).0) - lead_ms).max(rules.from_ms)
     }
 
     /// The earliest time at which a version other than the null version may be permanently deleted.
     pub(super) fn removed_from_ms(&self, at: usize, rules: Rules, lead_ms: u64) -> u64 {
         let (version, (days, noncurrent_days)) = (&self.versions[at], rules.days_in(self.folder));
         let noncurrent_ms = if self.is_ordered {
-            let later = self.versions[at + 1..].iter().map(|later| later.modified_ms);
-            later.fold(after_days(version.modified_ms, days), u64::min)
+            let later = self.versions[at + 1..].iter().map(|later| later.aging_from_ms);
+            later.fold(after_days(version.aging_from_ms, days), u64::min)
         } else {
-            version.modified_ms
+            version.aging_from_ms
         };
         (after_days(noncurrent_ms, noncurrent_days).max(version.kept_until_ms) - lead_ms).max(rules.from_ms)
     }

@@ -5,6 +5,7 @@
 //! answered are checked for their bytes only.
 
 use holdfast_core::types::amendment::Change;
+use holdfast_core::types::content::DATE_HEADER;
 use holdfast_core::types::ids::{SYSTEM_BUCKET, VersionId};
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_core::types::place::Place;
@@ -200,7 +201,8 @@ pub fn written<'h>(history: &'h KeyHistory, record: &Record) -> Result<Option<&'
         return Err((Promise::OnePutOneVersion, format!("no client wrote {sibling:?}")));
     };
     let fixed = |headers: &[(String, String)]| -> Vec<(String, String)> {
-        let is_fixed = |(name, _): &&(String, String)| name != TAGS_HEADER && name != LOCK_HEADER;
+        let is_fixed =
+            |(name, _): &&(String, String)| ![TAGS_HEADER, LOCK_HEADER, DATE_HEADER].contains(&name.as_str());
         headers.iter().filter(is_fixed).cloned().collect()
     };
     let content = &sibling.content;

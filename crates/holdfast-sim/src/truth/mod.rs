@@ -24,7 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_core::layout::{Layout, N_ALL};
 use holdfast_core::types::bucket::{BucketSettings, Copies};
-use holdfast_core::types::content::{Content, Manifest};
+use holdfast_core::types::content::{Content, DATE_HEADER, Manifest};
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{ActorId, BucketId, Dot, Life, NodeId, RequestId, SYSTEM_BUCKET, Tick};
 use holdfast_core::types::place::Place;
@@ -83,10 +83,12 @@ impl WrittenObject {
     /// Whether a sibling has this content.
     #[must_use]
     pub fn is(&self, content: &Content) -> bool {
+        // The coordinator adds the date, not the client (rule D1).
+        let written = content.headers.iter().filter(|(name, _)| name != DATE_HEADER);
         content.is_deletion() == self.deletion
             && content.size == self.size
             && content.etag == self.etag
-            && content.headers == self.headers
+            && written.eq(self.headers.iter().filter(|(name, _)| name != DATE_HEADER))
     }
 }
 

@@ -25,6 +25,7 @@ use holdfast_client::types::cluster::NodeJson;
 use holdfast_client::types::status::{ProblemJson, Success};
 use holdfast_core::types::bucket::{self, Bucket};
 use holdfast_core::types::import::ImportState;
+use holdfast_node::clock::shown_date_ms;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
@@ -164,7 +165,7 @@ fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
         name: bucket.name.clone(),
         id: bucket.settings.id.to_string(),
         owner: bucket.owner.clone(),
-        created: time(bucket.created_ms),
+        created: time(shown_date_ms(bucket.created_ms)),
         n: quorums.n,
         r: quorums.r,
         w: quorums.w,

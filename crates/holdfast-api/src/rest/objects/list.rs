@@ -4,6 +4,7 @@ use axum::extract::{Path, State};
 use holdfast_client::types::objects::{ListedObjectJson, ObjectPage};
 use holdfast_client::types::status::Success;
 use holdfast_core::wire::request::{List, Listed, PageEntry};
+use holdfast_node::clock::shown_date_ms;
 use holdfast_objects::access::{self, OpenBucket, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::names::versions::record_name;
@@ -104,7 +105,7 @@ async fn page_at(history: &VersionHistory<'_>, at_ms: u64, options: &ListOptions
         version_id: Some(entry.version.to_string()),
         size: entry.size,
         etag: entry.etag,
-        modified: time(entry.modified_ms),
+        modified: time(shown_date_ms(entry.modified_ms)),
         dot: dot_text(entry.dot),
         siblings: 1,
         clock: Vec::new(),
@@ -148,7 +149,7 @@ pub(crate) async fn page_of(
                         .map(|name| name.to_string()),
                     size: sibling.content.size,
                     etag: sibling.content.etag.clone(),
-                    modified: time(sibling.modified_ms()),
+                    modified: time(shown_date_ms(sibling.modified_ms())),
                     dot: dot_text(sibling.dot),
                     siblings: record.sibling_count(),
                     clock: clock(record.context()),

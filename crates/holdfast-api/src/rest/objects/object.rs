@@ -202,7 +202,8 @@ async fn respond(object: ObjectRef<'_>, found: &FoundObject, request: &HeaderMap
     if let Some(version) = object.shown_name(found.version_name()) {
         response.insert(VERSION_ID, ascii(&version.to_string()));
     }
-    match Preconditions::from_headers(request).evaluate(&content.etag, found.modified_ms()) {
+    let preconditions = found.without_wrong_date(Preconditions::from_headers(request));
+    match preconditions.evaluate(&content.etag, found.modified_ms()) {
         PreconditionResult::Proceed => {}
         PreconditionResult::NotModified => return Ok((StatusCode::NOT_MODIFIED, response).into_response()),
         PreconditionResult::Failed => return Err(OperationError::PreconditionFailed.into()),

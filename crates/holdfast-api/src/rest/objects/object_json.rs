@@ -9,6 +9,7 @@ use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::quorum::ZoneRule;
 use holdfast_core::wire::request::{GetOutcome, PutOutcome};
+use holdfast_node::clock::date_of_new_write_ms;
 use holdfast_objects::operations::ObjectRef;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -56,7 +57,7 @@ pub(crate) fn write_result(object: ObjectRef<'_>, outcome: &PutOutcome, token: &
         version_id: object.written_name(outcome).map(|id| id.to_string()),
         dot: dot_text(outcome.dot),
         etag: outcome.etag.clone(),
-        modified: time(outcome.dot.tick.millis()),
+        modified: time(date_of_new_write_ms(outcome.dot)),
         siblings: outcome.siblings,
         context: token.to_owned(),
         node: names.node(outcome.coordinator),

@@ -201,7 +201,7 @@ impl PutOp {
     /// read, because one more could tie with the next write and hide it. No node may issue so old a tick, so an
     /// expiry's actor is its request id.
     fn new_dot(
-        &self,
+        &mut self,
         step: &mut CoordinatorStep<'_>,
         copy: &mut LocalCopy,
         own: &mut Context,
@@ -254,6 +254,7 @@ impl PutOp {
             "rule D1: a tick lies below the bound on disk"
         );
         copy.local = local;
+        self.sibling.content.set_date(tick, step.now().wall_ms);
         Ok(Dot {
             actor: step.disk().identity().actor,
             life: local.life,

@@ -15,7 +15,6 @@ use crate::types::ids::{Dot, RequestId, Tick, VersionId};
 use crate::types::invariant::invariant;
 use crate::types::paxos::{Receipt, round_dot};
 use crate::types::planted::Planted;
-use crate::types::record::Sibling;
 use crate::types::version::VersionQuestion;
 use crate::wire::message::{ReadResult, RecordCopy};
 use crate::wire::request::{PutValue, WriteFault};
@@ -267,14 +266,7 @@ impl Draft {
         }
         self.versions.refuse_if_null_locked(write, &copy.record)?;
         let seen = copy.record.context().clone();
-        copy.record.put(
-            &seen,
-            Sibling {
-                dot,
-                request: write.request,
-                content: write.content.clone(),
-            },
-        );
+        copy.record.put(&seen, write.sibling(dot, self.now_ms));
         copy.bodies.clear();
         copy.bodies
             .extend((!write.body.is_empty()).then(|| (dot, write.body.clone())));

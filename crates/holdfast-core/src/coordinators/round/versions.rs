@@ -245,11 +245,7 @@ impl DraftVersions {
     /// Adds a write's new version to the proposal, and returns its dot.
     pub(super) fn put(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite, dot: Dot) -> Dot {
         let dot = fixed_dot(step, &write.put.value, write.request).unwrap_or(dot);
-        let sibling = Sibling {
-            dot,
-            request: write.request,
-            content: write.content.clone(),
-        };
+        let sibling = write.sibling(dot, step.now().wall_ms);
         self.propose(RecordCopy {
             record: Record::of_version(write.version, sibling),
             bodies: Vec::from_iter((!write.body.is_empty()).then(|| (dot, write.body.clone()))),

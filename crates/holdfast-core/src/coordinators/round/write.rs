@@ -14,8 +14,8 @@ use crate::replica::step::Step;
 use crate::types::codec::Encoder;
 use crate::types::condition::{Unmet, WriteCondition};
 use crate::types::content::Content;
-use crate::types::ids::{NodeId, RequestId, SYSTEM_BUCKET, VersionId};
-use crate::types::record::Record;
+use crate::types::ids::{Dot, NodeId, RequestId, SYSTEM_BUCKET, VersionId};
+use crate::types::record::{Record, Sibling};
 use crate::wire::fault::{unchanged, unknown};
 use crate::wire::format::field::Field;
 use crate::wire::format::record::bytes_digest;
@@ -116,6 +116,18 @@ impl RoundWrite {
             whole_read: None,
             put,
         }
+    }
+
+    /// The sibling that this write makes under a dot.
+    pub(super) fn sibling(&self, dot: Dot, wall_ms: u64) -> Sibling {
+        let (request, mut content) = (self.request, self.content.clone());
+        // A job's marker and an imported version bring their dates, and no client sees those of the registry's rows.
+        if matches!(self.put.value, PutValue::Object { .. } | PutValue::Deletion)
+            && self.put.settings.id != SYSTEM_BUCKET
+        {
+            content.set_date(dot.tick, wall_ms);
+        }
+        Sibling { dot, request, content }
     }
 
     /// The id of the receipt that marks an upload as closed, if this write closes one. Only one request can leave it.

@@ -6,7 +6,7 @@
 //! earlier ticks of it. The bound is raised ahead of need, and only while ticks are issued, so an
 //! idle node does not write.
 //!
-//! A tick is also the date of an object. So after a restart only lives begin above the bound, which
+//! A tick is also the date of most objects. So after a restart only lives begin above the bound, which
 //! lies in the future, and ticks follow the wall clock. The life alone makes a dot unique.
 
 use crate::replica::disk::identity::write_tick_bound;

@@ -80,7 +80,7 @@ impl SiblingView<'_> {
     /// The sibling's Last-Modified, in Unix milliseconds.
     #[must_use]
     pub fn modified_ms(&self) -> u64 {
-        modified_ms(self.dot, self.content.kind, self.content.headers())
+        modified_ms(self.dot, self.content.headers())
     }
 }
 

@@ -23,6 +23,7 @@ use holdfast_core::wire::request::{
     Get, GetOutcome, Put, PutOutcome, PutValue, ReadFault, ReadGap, Upload, UploadInfo, UploadPart, UploadStep,
     WantedBodies, WriteError, WriteFault,
 };
+use holdfast_node::clock::shown_date_ms;
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::error::ErrorCode::InternalError;
 use holdfast_s3::model::versions::VersionName;
@@ -383,7 +384,7 @@ impl<'a> RecordRef<'a> {
             (Some(marker), named) if marker.content.is_marker() => OperationError::DeleteMarker {
                 key,
                 version: sibling_name(record.version(), marker).to_string(),
-                modified_ms: marker.modified_ms(),
+                modified_ms: shown_date_ms(marker.modified_ms()),
                 is_named: named.is_some(),
             },
             (_, Some(version)) => OperationError::NoSuchVersion {

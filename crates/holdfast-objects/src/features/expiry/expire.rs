@@ -10,13 +10,14 @@
 
 use holdfast_core::evidence::{Confirmed, Destruction, EVIDENCE_AGE_MAX};
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::ids::Tick;
+use holdfast_core::types::ids::{Dot, Tick};
 use holdfast_core::types::place::shard_of;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::request::{GetOutcome, WantedBodies};
+use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::lifecycle::{AgingObject, Expiration, LifecycleRules, Noncurrent};
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::error::ErrorCode::ServiceUnavailable;
@@ -62,10 +63,21 @@ impl Successor {
     /// Derives from a version what lifecycle rules need to age the next older one. `own` is from the next newer one.
     pub fn new(rank: VersionRank, modified_ms: u64, own: Option<Self>) -> Self {
         let noncurrent = Noncurrent {
-            since_ms: modified_ms,
+            since_ms: aging_since_ms(rank.dot, modified_ms),
             newer: own.map_or(0, |own| own.noncurrent.newer + 1),
         };
         Self { rank, noncurrent }
+    }
+}
+
+/// The time from which a version ages. A tick that is later than the version's date shows that some clock was wrong. Once
+/// the tick has passed, that may be the clock which gave the date, so the later time counts (rule D1).
+fn aging_since_ms(dot: Dot, modified_ms: u64) -> u64 {
+    let tick_ms = dot.tick.millis();
+    if tick_ms > modified_ms && !dot.is_imported() && tick_ms <= unix_ms() {
+        tick_ms
+    } else {
+        modified_ms
     }
 }
 
@@ -78,7 +90,7 @@ pub fn aging<'a>(
     AgingObject {
         key: listed.key,
         size: listed.content.size,
-        modified_ms: listed.modified_ms,
+        modified_ms: aging_since_ms(listed.rank.dot, listed.modified_ms),
         tags,
         is_marker: listed.is_marker,
         noncurrent: successor.map(|successor| successor.noncurrent),
@@ -129,7 +141,8 @@ fn due<'r>(
     noncurrent: Option<Noncurrent>,
     now_ms: u64,
 ) -> Option<Expiration<'r>> {
-    let (modified_ms, day_ms) = (sibling.modified_ms(), object.backend.lifecycle_day_ms);
+    let modified_ms = aging_since_ms(sibling.dot, sibling.modified_ms());
+    let day_ms = object.backend.lifecycle_day_ms;
     let aging = AgingObject {
         key: object.key,
         size: sibling.content.size,

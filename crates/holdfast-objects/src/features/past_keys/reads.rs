@@ -9,6 +9,7 @@ use std::time::Duration;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::request::{GetOutcome, List, ListOutcome, ListScope, Listed, PageEntry, WantedBodies};
+use holdfast_node::clock::shown_date_ms;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use tokio::time::Instant;
@@ -54,14 +55,19 @@ pub(in crate::features) async fn read(
 }
 
 fn is_not_newer(got: &GetOutcome, at_ms: u64) -> bool {
-    got.record.shown().is_none_or(|shown| shown.modified_ms() <= at_ms)
+    got.record
+        .shown()
+        .is_none_or(|shown| shown_date_ms(shown.modified_ms()) <= at_ms)
 }
 
 /// Whether a confirmed read shows that the object, or its named version, did not exist at `at_ms` (rule J1).
 pub(in crate::features) async fn is_absent(record: RecordRef<'_>, at_ms: u64) -> BackendResult<bool> {
     if record.version.is_some() {
         let read = record.read_confirmed(WantedBodies::None).await?;
-        return Ok(read.record.visible().is_none_or(|it| it.modified_ms() > at_ms));
+        return Ok(read
+            .record
+            .visible()
+            .is_none_or(|it| shown_date_ms(it.modified_ms()) > at_ms));
     }
     let current = current_at(record, at_ms, Evidence::Confirmed).await?;
     Ok(current.is_none_or(|(_, is_marker)| is_marker))
@@ -89,7 +95,10 @@ async fn current_at(record: RecordRef<'_>, at_ms: u64, evidence: Evidence) -> Ba
             Evidence::Confirmed => confirmed_page_of_versions(client, bucket, query).await?,
         };
         let page = page.of_key(record.key);
-        if let Some(listed) = page.versions().find(|listed| listed.modified_ms <= at_ms) {
+        if let Some(listed) = page
+            .versions()
+            .find(|listed| shown_date_ms(listed.modified_ms) <= at_ms)
+        {
             return Ok(Some((listed.version, listed.is_marker)));
         }
         (next, count_max) = (page.next, PAGE_ENTRIES_MAX);
@@ -207,7 +216,10 @@ impl<'a> VersionWalk<'a> {
         let PageEntry::Object { key, record } = entry else {
             return false;
         };
-        if record.shown().is_none_or(|shown| shown.modified_ms() > self.at_ms) {
+        if record
+            .shown()
+            .is_none_or(|shown| shown_date_ms(shown.modified_ms()) > self.at_ms)
+        {
             return false;
         }
         if !self.lists_objects {

@@ -13,7 +13,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::{CHUNK_BYTES, Manifest, ManifestPart};
 use holdfast_core::types::ids::{ChunkId, NodeId, PartId, UploadId};
 use holdfast_core::wire::request::WantedBodies;
-use holdfast_node::clock::unix_ms;
+use holdfast_node::clock::{shown_date_ms, unix_ms};
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::tickets::GRANTS;
 use holdfast_objects::access::{self, Caller, WantedAction};
@@ -209,7 +209,7 @@ pub(in crate::rest) async fn read(
         dot: dot_text(sibling.dot),
         etag: sibling.content.etag.clone(),
         size: sibling.content.size,
-        modified: time(sibling.modified_ms()),
+        modified: time(shown_date_ms(sibling.modified_ms())),
         headers: holdfast_s3::model::object_headers::shown(&sibling.content.headers),
         siblings: found.sibling_count,
         direct: manifest.is_some(),
