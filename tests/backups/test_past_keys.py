@@ -432,6 +432,70 @@ def test_a_replica_takes_no_copy_of_the_key_but_shows_its_own_past(site, new_sit
     assert (body(past, "changed"), names(past)) == (b"good", ["changed", "kept", "old/deleted"])
 
 
+def warnings_at(site, at):
+    return " ".join(site.rest("POST", "/v1/keys", request_at(at)).get("warnings", []))
+
+
+@soak
+@one_node
+def test_a_key_in_a_restored_bucket_is_warned_of_what_the_backup_lacks(site, new_site, archive):
+    """A rule had removed the versions of a time. After a restore, a key for that time was created without a word."""
+    then, s3 = wrecked(site), site.s3()
+    keep_versions(s3, 1)
+    until(lambda: "Versions" not in s3.list_object_versions(Bucket=BUCKET, Prefix="old/"))
+    assert "a backup from before" in send(site, None, "POST", "keys", request_at(then)).text
+    kept = moment()
+    archive.create()
+    second = new_site(settings=SHORT_DAYS)
+    archive.restore(second)
+    assert f"restored from the backup of {kept[:4]}" in warnings_at(second, then)
+    assert "A lifecycle rule may have removed" in warnings_at(second, then)
+    assert "restored from" in warnings_at(second, kept)
+    assert warnings_at(second, moment()) == ""
+
+
+@soak
+@one_node
+def test_at_a_replica_only_the_rules_count_whose_removals_arrive(site, new_site):
+    """Copied rules ended a replica's keys although it kept every version. With replicated removals, no key was warned."""
+    then, second = wrecked(site), new_site(settings=SHORT_DAYS)
+    copy = ["replication", "copy-settings", BUCKET, *address(second), "--yes"]
+    replicate(site, second, BUCKET)
+    wait_for(site, is_sent)
+    assert "the origin's lifecycle rules remove versions here too" in warnings_at(second, then)
+    keep_versions(site.s3(), 1)
+    site.holdfast(*copy)
+    until(lambda: "Versions" not in site.s3().list_object_versions(Bucket=BUCKET, Prefix="old/"))
+    key = key_at(second, then)
+    assert expiry_s(second, key) is None and body(client_of(second, key), "old/deleted") == b"good"
+
+    site.holdfast("bucket", "set", BUCKET, "--replicate-to", f"offsite/{BUCKET}", "--replicate-removals", "--yes")
+    site.holdfast(*copy)
+    assert refusal(second, "POST", "keys", request_at(then)) == (409, "no_such_past")
+    until(lambda: expiry_s(second, key))
+
+
+@one_node
+def test_a_key_does_not_hide_what_was_overwritten_without_versioning(site):
+    """After a suspension a key worked again, and lacked the overwritten object. So did one for a time before versioning."""
+    s3 = site.s3()
+    s3.create_bucket(Bucket=BUCKET)
+    for key in ("null/object", "other/object"):
+        s3.put_object(Bucket=BUCKET, Key=key, Body=b"good")
+    before = moment()
+    set_versioning(s3, BUCKET, "Enabled")
+    then = moment()
+    assert "enabled only since" in warnings_at(site, before) and warnings_at(site, then) == ""
+    key, beside = key_at(site, then), site.rest("POST", "/v1/keys", request_at(then, Prefix="other/"))
+
+    set_versioning(s3, BUCKET, "Suspended")
+    s3.put_object(Bucket=BUCKET, Key="null/object", Body=b"wrecked")
+    set_versioning(s3, BUCKET, "Enabled")
+    assert error_of(client_of(site, key).list_objects_v2)["Code"] == "InvalidAccessKeyId"
+    assert body(client_of(site, beside), "other/object") == b"good"
+    assert "enabled only since" in warnings_at(site, then) and warnings_at(site, moment()) == ""
+
+
 @soak
 @one_node
 def test_a_gateway_of_release_0_4_refuses_the_key(site, binary_0_4):

@@ -1,23 +1,53 @@
-//! What a key that sees the past may do (rule I9). `features/past_keys` finds what it reads.
+//! What a key that sees the past may do, and whether its bucket still has that past (rule I9). `features/past_keys` finds
+//! what it reads.
 //!
 //! **Invariant**: such a key is allowed only the actions listed here, whatever any policy or ACL grants. So a new
 //! operation is closed to it until that operation can answer for a past time.
 
 use std::sync::Arc;
 
+use holdfast_core::gossip::CLOCK_OFF_MS;
+use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::bucket::{AccessKey, Bucket};
 use holdfast_core::types::import::ImportState;
+use holdfast_node::clock::{shown_date_ms, unix_ms};
 use holdfast_s3::configuration::lifecycle::LifecycleRules;
 use holdfast_s3::encoding::time::iso_date;
 use holdfast_s3::error::ErrorReason;
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::evidence::NEEDS_PRESENT_HEADER;
 use holdfast_s3::policy::past_view::PastView;
 use holdfast_s3::policy::plain_action;
 use http::HeaderMap;
+use serde::{Deserialize, Serialize};
 
+use super::keys::edit_stored_key;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
+use crate::storage::listing::{VersionQuery, page_of_versions};
+
+/// The bucket setting that marks a bucket as created by a restore. It includes a [`RestoredPast`].
+pub(crate) const RESTORE_SETTING: &str = "restore";
+
+/// The bucket setting with the hashes of the limits that a replica has copied from its origin, separated by spaces.
+pub(crate) const COPIED_LIMITS_SETTING: &str = "copied-limits";
+
+/// The word in [`COPIED_LIMITS_SETTING`] which says that the origin repeats its removals of versions at the replica.
+pub(crate) const REPLICATED_REMOVALS: &str = "removals";
+
+/// How many pages of versions a request that enables versioning searches for each key. A larger view counts as changed.
+const SEARCHED_PAGES_MAX: usize = 10;
+
+/// What a restored bucket knows of the past in its backup. Times are Unix milliseconds. Release 0.5.0 stored none.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct RestoredPast {
+    /// When the restore began. The bucket has kept its own past since then.
+    pub(crate) restored_ms: Option<u64>,
+    pub(crate) backup_ms: Option<u64>,
+    /// The time since which the lifecycle rules in the backup had kept all versions, if they remove any.
+    pub(crate) kept_since_ms: Option<u64>,
+}
 
 /// The view of a key that sees the past. `None` for any other key.
 pub(crate) fn view_of(key: &AccessKey) -> Option<Arc<PastView>> {
@@ -54,9 +84,20 @@ pub(super) fn is_within(view: &PastView, name: &str, wanted: WantedAction<'_>) -
 
 /// The Unix millisecond from which today's lifecycle rules may remove a version of the view. `None`: they remove none.
 pub(crate) async fn kept_until_ms(backend: &Backend, bucket: &Bucket, view: &PastView) -> BackendResult<Option<u64>> {
+    // A replica runs no rules. Those that it has copied count only if its origin repeats their removals here.
+    if bucket.settings.import == ImportState::Replica && !gets_removals(backend, bucket).await? {
+        return Ok(None);
+    }
     let overlaps = |prefix: &str| prefix.starts_with(&view.prefix) || view.prefix.starts_with(prefix);
     let rules = backend.rules_of::<LifecycleRules>(bucket).await?;
     Ok(rules.and_then(|rules| rules.state_kept_until_ms(overlaps, view.at_ms, backend.lifecycle_day_ms)))
+}
+
+/// Whether a replica's origin replicated its removals of versions when its settings were last copied.
+pub(crate) async fn gets_removals(backend: &Backend, replica: &Bucket) -> BackendResult<bool> {
+    let name = bucket_setting_name(replica.settings.id, COPIED_LIMITS_SETTING);
+    let copied = backend.client.setting(&name).await?;
+    Ok(copied.is_some_and(|words| words.contains(REPLICATED_REMOVALS)))
 }
 
 /// Why the bucket cannot show the view now, and what to do about it. `None` if it can.
@@ -66,6 +107,7 @@ pub(crate) async fn obstacle(
     view: &PastView,
 ) -> BackendResult<Option<(String, &'static str)>> {
     let (name, settings) = (&bucket.name, bucket.settings);
+    let is_date_right = bucket.created_ms <= backend.agreed_ms() + CLOCK_OFF_MS;
     let (why, what_to_do) = if !settings.versioning.has_versions() {
         (
             "has no versioning, so it has kept no past".to_owned(),
@@ -81,18 +123,21 @@ pub(crate) async fn obstacle(
             "is being imported, so its past is not complete yet".to_owned(),
             "wait until `holdfast import status` says that the import has ended",
         )
-    } else if settings.import == ImportState::Never && view.at_ms < bucket.created_ms {
+    } else if settings.import == ImportState::Never && view.at_ms < bucket.created_ms && is_date_right {
         (
             format!("was only created at {}", iso_date(bucket.created_ms)),
             "create a key for a later time",
         )
-    } else if (kept_until_ms(backend, bucket, view).await?).is_some_and(|until_ms| until_ms <= backend.agreed_ms()) {
+    } else if let Some(until_ms) = kept_until_ms(backend, bucket, view).await?
+        && until_ms <= backend.agreed_ms()
+    {
         (
             format!(
-                "has a lifecycle rule that may have removed the versions of {}",
-                iso_date(view.at_ms)
+                "has a lifecycle rule that may have removed the versions of {} since {}",
+                iso_date(view.at_ms),
+                iso_date(until_ms)
             ),
-            "create a key for a later time, or restore a backup",
+            "create a key for a later time, or restore a backup from before the removal",
         )
     } else {
         return Ok(None);
@@ -100,19 +145,107 @@ pub(crate) async fn obstacle(
     Ok(Some((format!("the bucket {name} {why}"), what_to_do)))
 }
 
-/// Warns if the view's bucket is a replica, or was imported or restored. It may lack versions that its source had.
-pub(super) async fn incomplete_warning(backend: &Backend, view: &PastView) -> Option<String> {
-    let bucket = backend.client.bucket(&view.bucket).await.ok()??;
-    let (origin, shown) = match bucket.settings.import {
-        ImportState::Replica => ("is a replica", "have reached it, so choose a time before its lag"),
-        ImportState::Never => return None,
-        _ if view.at_ms < bucket.created_ms => ("was filled from elsewhere after that time", "were copied into it"),
-        _ => return None,
+/// Warns if the view's bucket may lack versions of its time, although nothing stands in the way of the key.
+pub(super) async fn incomplete_warnings(backend: &Backend, view: &PastView) -> BackendResult<Vec<String>> {
+    let Some(bucket) = backend.client.bucket(&view.bucket).await? else {
+        return Ok(Vec::new());
     };
-    let name = &bucket.name;
-    Some(format!(
-        "the bucket {name} {origin}; the key shows only the versions that {shown}"
-    ))
+    let mut causes = Vec::from_iter(lack_of_copy(backend, &bucket, view).await?);
+    let versioned_ms = backend.client.versioned_since_ms(&bucket.name).await?;
+    causes.extend(versioned_ms.filter(|since_ms| view.at_ms < *since_ms).map(|since_ms| {
+        format!(
+            "has had its versioning enabled only since {}; the key lacks the objects that were overwritten or deleted \
+             while it was off or suspended, so choose a later time if you can",
+            iso_date(shown_date_ms(since_ms))
+        )
+    }));
+    let warning = |cause: &String| format!("the bucket {} {cause}", bucket.name);
+    Ok(causes.iter().map(warning).collect())
+}
+
+/// Why a replica, an imported or a restored bucket may lack versions that its source had at the view's time.
+async fn lack_of_copy(backend: &Backend, bucket: &Bucket, view: &PastView) -> BackendResult<Option<String>> {
+    const COPIED: &str = "the key shows only the versions that were copied into it";
+    if bucket.settings.import == ImportState::Never {
+        return Ok(None);
+    }
+    if bucket.settings.import == ImportState::Replica {
+        let mut cause =
+            "is a replica; the key shows only the versions that have reached it, so choose a time before its \
+                         lag"
+            .to_owned();
+        if kept_until_ms(backend, bucket, view).await?.is_none() {
+            cause += ". If its origin has --replicate-removals, the origin's lifecycle rules remove versions here too, and \
+                      the key expires in time only after `holdfast replication copy-settings`";
+        }
+        return Ok(Some(cause));
+    }
+    let name = bucket_setting_name(bucket.settings.id, RESTORE_SETTING);
+    let Some(stored) = backend.client.setting(&name).await? else {
+        let is_earlier = view.at_ms < bucket.created_ms;
+        return Ok(is_earlier.then(|| format!("was filled from elsewhere after that time; {COPIED}")));
+    };
+    let past: RestoredPast = serde_json::from_str(&stored).unwrap_or_default();
+    if past.restored_ms.is_some_and(|restored_ms| restored_ms <= view.at_ms) {
+        return Ok(None);
+    }
+    let backup = (past.backup_ms).map_or("a backup".to_owned(), |ms| format!("the backup of {}", iso_date(ms)));
+    let mut cause = format!("was restored from {backup}; {COPIED}");
+    if let Some(since_ms) = past.kept_since_ms.filter(|since_ms| view.at_ms < *since_ms) {
+        cause += &format!(
+            ". A lifecycle rule may have removed those from before {} when the backup was made, so restore an earlier \
+             backup",
+            iso_date(since_ms)
+        );
+    }
+    Ok(Some(cause))
+}
+
+/// Ends the keys whose views may have lost a null version while the bucket's versioning was suspended. They would
+/// otherwise work again once it is enabled, and lack that object without a sign.
+pub(crate) async fn end_overwritten_views(backend: &Backend, bucket: &Bucket) -> BackendResult<()> {
+    let now_s = unix_ms() / 1_000;
+    for key in backend.client.access_keys().await? {
+        if let Some(view) = view_of(&key).filter(|view| view.bucket == bucket.name)
+            && key.expires_s.is_none_or(|expires_s| expires_s > now_s)
+            && may_be_overwritten(backend, bucket, &view).await?
+        {
+            expire_view(backend, &key, now_s).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a null version was written after the view's time, and so may have replaced one of the view.
+async fn may_be_overwritten(backend: &Backend, bucket: &Bucket, view: &PastView) -> BackendResult<bool> {
+    let mut query = VersionQuery {
+        count_max: PAGE_ENTRIES_MAX,
+        ..VersionQuery::first_under(&view.prefix)
+    };
+    for _ in 0..SEARCHED_PAGES_MAX {
+        let page = page_of_versions(&backend.client, bucket, query.clone()).await?;
+        if (page.versions()).any(|listed| listed.version.is_null() && listed.modified_ms > view.at_ms) {
+            return Ok(true);
+        }
+        let Some(next) = page.next else { return Ok(false) };
+        query.after = next;
+    }
+    Ok(true)
+}
+
+pub(crate) fn expire_by(key: &mut AccessKey, until_s: u64) {
+    key.expires_s = Some(key.expires_s.map_or(until_s, |expires_s| expires_s.min(until_s)));
+}
+
+/// Moves the stored expiry of a key that sees the past forward to `until_s`.
+pub(crate) async fn expire_view(backend: &Backend, seen: &AccessKey, until_s: u64) -> BackendResult<()> {
+    let shorten = |key: &mut AccessKey| {
+        // Another key may have taken the id meanwhile.
+        if key.boundary == seen.boundary {
+            expire_by(key, until_s);
+        }
+    };
+    edit_stored_key(&backend.client, &seen.id, shorten).await.map(drop)
 }
 
 /// Refuses a request while the bucket cannot show the view. Its settings may have changed since the key was created.

@@ -12,7 +12,7 @@ use holdfast_s3::policy::dialect::Dialect;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder, PolicyRequest};
 
 use super::key_makers::made_by;
-use super::past_views::{incomplete_warning, view_of};
+use super::past_views::{incomplete_warnings, view_of};
 use super::rights::acl_of;
 use super::strangers::unsigned_writes_warning;
 use super::{Caller, RequestSource, WantedAction};
@@ -142,7 +142,9 @@ pub fn key_policy_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
 pub async fn key_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     let mut warnings = key_policy_warnings(backend, key);
     if let Some(view) = view_of(key) {
-        warnings.extend(incomplete_warning(backend, &view).await);
+        let unchecked =
+            |_| vec!["the bucket's past could not be checked for gaps; see `holdfast cluster status`".to_owned()];
+        warnings.extend(incomplete_warnings(backend, &view).await.unwrap_or_else(unchecked));
     }
     let policy = parsed_policy(backend, key.policy.as_ref(), PolicyHolder::AccessKey);
     let Some((user, policy)) = key.user.as_ref().zip(policy) else {

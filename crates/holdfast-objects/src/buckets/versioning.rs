@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tracing::info;
 
 use crate::access::OpenBucket;
+use crate::access::past_views::end_overwritten_views;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 
@@ -58,11 +59,19 @@ pub async fn change_versioning(
         }
         Ok(changed)
     };
+    let resumes = change.enabled == Some(true) && bucket.settings.versioning == Versioning::Suspended;
+    if resumes {
+        end_overwritten_views(backend, bucket).await?;
+    }
     let refusal = Mutex::new(None);
     let edit = |row: &mut Bucket| *refusal.lock() = apply(row).map(|changed| *row = changed).err();
     let stored = backend.client.change_bucket_everywhere(bucket, edit).await?;
     if let Some(refusal) = refusal.into_inner() {
         return Err(refusal);
+    }
+    // Writes could still overwrite null versions after the first search.
+    if resumes {
+        end_overwritten_views(backend, &stored).await?;
     }
     if stored.versions.changed_in != bucket.versions.changed_in {
         info!(

@@ -91,6 +91,12 @@ impl ReplicationRules {
         self.rules.iter().find(|rule| key.starts_with(&rule.prefix))
     }
 
+    /// Whether any enabled rule repeats the removal of versions at the target.
+    #[must_use]
+    pub fn sends_removals(&self) -> bool {
+        self.rules.iter().any(|rule| rule.sends_removals)
+    }
+
     /// Whether all rules are disabled.
     #[must_use]
     pub const fn is_paused(&self) -> bool {

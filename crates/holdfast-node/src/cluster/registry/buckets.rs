@@ -13,11 +13,11 @@ use holdfast_core::types::bucket::{
 use holdfast_core::types::ids::{BucketId, NodeId, RequestId, Tick};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::lock::DefaultRetention;
-use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
+use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault, RegistryRow};
 use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFault};
 
 use crate::clock::unix_ms;
-use crate::cluster::registry::{ChangedEntry, unread};
+use crate::cluster::registry::{ChangedEntry, unread, versioned_since};
 use crate::cluster::requests::WRITE_DEADLINE_MS;
 use crate::cluster::{CachedEntry, ClusterClient, ClusterSize};
 use crate::random::random_u128;
@@ -213,17 +213,27 @@ impl ClusterClient {
     ) -> Result<(Arc<Bucket>, Tick), WriteError> {
         let same =
             |entry: Option<&RegistryEntry>| existing(entry).filter(|stored| stored.settings.id == bucket.settings.id);
-        let replace = |entry: Option<&RegistryEntry>| {
-            let stored = same(entry)?;
+        let replace = |read: &mut RegistryRow| {
+            let stored = same(read.entry())?;
             let mut changed = Bucket::clone(&stored);
             change(&mut changed);
+            let enables_versioning =
+                changed.settings.versioning.is_enabled() && !stored.settings.versioning.is_enabled();
+            // A bucket that is filled from elsewhere gets the versions that its source has kept before.
+            if let Some(row) = read
+                .row
+                .as_mut()
+                .filter(|_| enables_versioning && !stored.settings.has_source())
+            {
+                row.extensions = versioned_since::with_time(&row.extensions, unix_ms());
+            }
             let is_changed = changed != *stored;
             // Only a live bucket gets a new settings version, or homes would think its deletion was cancelled (rule
             // B5).
             changed.settings.version += u64::from(changed.state == BucketState::Live);
             is_changed.then_some(RegistryEntry::Bucket(changed))
         };
-        let changed = self.change_entry(bucket_row_key(&bucket.name), &replace).await?;
+        let changed = self.change_row(bucket_row_key(&bucket.name), &replace).await?;
         let stored = same(changed.entry.as_ref()).ok_or(WriteError {
             state: StateChange::Unchanged,
             fault: WriteFault::BucketDeleted,

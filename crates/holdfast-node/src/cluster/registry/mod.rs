@@ -1,8 +1,9 @@
 //! Reads and changes rows of the registry (rule B3). Changes of a row are serialized, whichever nodes
 //! coordinate them.
 //!
-//! The rows are `buckets` (listed by `bucket_list`), `access_keys` and `settings` (kept by `pins`). `leases` says how
-//! long a cached row is trusted, `lookups` reads the rows that are unknown or expired, and `scans` goes through many.
+//! The rows are `buckets` (listed by `bucket_list`, extended by `versioned_since`), `access_keys` and `settings` (kept by
+//! `pins`). `leases` says how long a cached row is trusted, `lookups` reads the rows that are unknown or expired, and
+//! `scans` goes through many.
 
 pub(super) mod access_keys;
 pub(super) mod bucket_list;
@@ -13,6 +14,7 @@ pub(super) mod master_key;
 pub(super) mod pins;
 mod scans;
 mod settings;
+mod versioned_since;
 
 use std::time::Instant;
 

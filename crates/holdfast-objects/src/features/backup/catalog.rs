@@ -8,6 +8,7 @@ use holdfast_s3::configuration::{BucketProperty, ConfigurationKind, KINDS};
 
 use crate::access::identity::{GROUP_PREFIX, POLICY_PREFIX, USER_PREFIX};
 use crate::access::key_makers;
+use crate::access::past_views::COPIED_LIMITS_SETTING;
 use crate::access::sts::roles;
 use crate::backend::cluster_defaults::DEFAULTS_SETTING;
 use crate::backend::oidc::providers;
@@ -17,7 +18,6 @@ use crate::encryption::vault::STAGED_KEY;
 use crate::features::audit::setting::AUDIT_SETTING;
 use crate::features::events::rules::AWS_FORM_SETTING;
 use crate::features::events::webhooks::WEBHOOKS_SETTING;
-use crate::features::portable::copied_limits::COPIED_LIMITS_SETTING;
 use crate::features::quotas::users;
 
 // In the lists of settings, a name that ends with a slash stands for all names with that prefix.

@@ -12,7 +12,7 @@ use holdfast_core::types::import::ImportState;
 use holdfast_s3::configuration::compatibility::COMPATIBILITY;
 use holdfast_s3::configuration::encryption::ENCRYPTION;
 use holdfast_s3::configuration::quota::QUOTA;
-use holdfast_s3::configuration::replication::REPLICATION;
+use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use holdfast_s3::configuration::{ConfigurationKind, KINDS};
 use serde_json::Value;
 use tracing::info;
@@ -25,10 +25,11 @@ use super::replica_keys::{AccessKeyCopy, plan_keys, scope_of_copy};
 use super::restore_bucket::{review_access, translate};
 use super::translation::Translation;
 use crate::access::OpenBucket;
+use crate::access::past_views::gets_removals;
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::buckets::versioning::{VersioningChange, change_versioning};
-use crate::error::{RequestError, RequestResult};
+use crate::error::{BackendResult, RequestError, RequestResult};
 use crate::features::portable::copied_limits::{LimitHashes, limit_hashes, mark_as_copied, overwritten_limits};
 use crate::features::replication::replicas::{self, ReplicationSite};
 use crate::server::Operator;
@@ -116,6 +117,10 @@ pub async fn copy(
         let new = (key.new.state != KeyState::Deleted).then_some(&key.new);
         changes.extend(change_text(&format!("key {}", key.new.id), key.old.as_ref(), new));
     }
+    // Every copy stores this, but a client makes none without a change.
+    if changes.is_empty() && sends_removals(backend, definition)? != gets_removals(backend, bucket).await? {
+        changes.push("replace the note on replicated removals".to_owned());
+    }
     if !asked.dry_run {
         let stored = Box::pin(store(backend, bucket, definition, &kinds, &keys)).await;
         stored.map_err(|error| error.unfinished("copy the settings again"))?;
@@ -126,6 +131,13 @@ pub async fn copy(
         conflicts,
         warnings,
     })
+}
+
+fn sends_removals(backend: &Backend, origin: &BucketDefinition) -> BackendResult<bool> {
+    let Some(document) = origin.configuration(REPLICATION) else {
+        return Ok(false);
+    };
+    Ok(backend.parsed::<ReplicationRules>(document.into())?.sends_removals())
 }
 
 fn limits_of(definition: &BucketDefinition) -> LimitHashes {
@@ -196,7 +208,8 @@ async fn store(
     keys: &[AccessKeyCopy],
 ) -> RequestResult<()> {
     let (access, retention) = (definition.access(), definition.new_bucket().default_retention);
-    mark_as_copied(backend, bucket, limits_of(definition)).await?;
+    let sends_removals = sends_removals(backend, definition)?;
+    mark_as_copied(backend, bucket, limits_of(definition), sends_removals).await?;
     if retention != bucket.versions.default_retention {
         // Turns object lock on: the origin or the replica has a default retention, so the origin has object lock.
         let change = VersioningChange {

@@ -10,9 +10,11 @@ use holdfast_core::types::bucket::{Bucket, BucketAccess, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_s3::configuration::encryption::ENCRYPTION;
+use holdfast_s3::configuration::lifecycle::LifecycleRules;
 use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRules};
 use holdfast_s3::configuration::replication::REPLICATION;
-use holdfast_s3::configuration::{ConfigurationKind, KINDS};
+use holdfast_s3::configuration::{BucketConfiguration, ConfigurationKind, KINDS};
+use holdfast_s3::encoding::time::parse_iso_date_ms;
 use holdfast_s3::error::ErrorCode::KmsNotFound;
 use holdfast_s3::model::acl::Acl;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
@@ -26,6 +28,7 @@ use super::format::{ClusterIdentity, invalid_document};
 use super::translation::Translation;
 use crate::access::identity::USER_PREFIX;
 use crate::access::keys::require_tenant;
+use crate::access::past_views::{RESTORE_SETTING, RestoredPast};
 use crate::access::{Caller, OpenBucket};
 use crate::backend::Backend;
 use crate::backend::oidc::parse_setting;
@@ -35,7 +38,7 @@ use crate::features::events::rules::AWS_FORM_SETTING;
 use crate::features::events::rules::receiver_of;
 use crate::features::events::webhooks;
 use crate::features::imports::fence;
-use crate::features::imports::state::{RESTORE_SETTING, forget_import};
+use crate::features::imports::state::forget_import;
 use crate::features::replication::rules::change_replication;
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
@@ -66,6 +69,8 @@ struct RestoreClaim {
     /// The kinds of the backup's configurations that act by themselves, and that a restore therefore leaves inactive.
     withheld: Vec<String>,
     is_abandoned: bool,
+    #[serde(flatten)]
+    past: RestoredPast,
 }
 
 impl RestoreClaim {
@@ -111,6 +116,7 @@ pub async fn start(
         source: asked.source.clone(),
         withheld: kinds.map(|(kind, _)| kind.name.to_owned()).collect(),
         is_abandoned: false,
+        past: restored_past(backend, &asked.source, definition)?,
     };
     let existing = backend.client.read_bucket(name).await?;
     if let Some(bucket) = &existing {
@@ -139,6 +145,26 @@ pub async fn start(
         is_finished: false,
         inactive: claim.withheld,
         warnings,
+    })
+}
+
+/// The times that tell keys which see the past what a bucket lacks if it is restored now.
+fn restored_past(backend: &Backend, source: &str, definition: &BucketDefinition) -> BackendResult<RestoredPast> {
+    // The source begins with the backup's id, which is `DATE-TIME-RANDOM`. Other clients may send any text.
+    let mut fields = source.split('-');
+    let time = fields.next().zip(fields.next());
+    let backup_ms = time.and_then(|(date, time)| parse_iso_date_ms(&format!("{date}T{time}Z")));
+    let document = definition.configuration(LifecycleRules::KIND);
+    let rules = document
+        .map(|text| backend.parsed::<LifecycleRules>(text.into()))
+        .transpose()?;
+    let (restored_ms, day_ms) = (backend.agreed_ms(), backend.lifecycle_day_ms);
+    let kept_since =
+        |rules: Arc<LifecycleRules>| rules.versions_kept_since_ms(|_| true, backup_ms.unwrap_or(restored_ms), day_ms);
+    Ok(RestoredPast {
+        restored_ms: Some(restored_ms),
+        backup_ms,
+        kept_since_ms: rules.and_then(kept_since),
     })
 }
 

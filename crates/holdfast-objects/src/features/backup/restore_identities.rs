@@ -19,9 +19,9 @@ use super::additions::{Additions, WRITES_AT_ONCE};
 use super::export::RegistryContents;
 use super::identities::{Fingerprints, IdentityRows, References, SavedIdentities, Stamps};
 use crate::access::identity::{GROUP_PREFIX, POLICY_PREFIX, Row, USER_PREFIX};
+use crate::access::past_views::RESTORE_SETTING;
 use crate::access::sts::roles;
 use crate::error::{RequestError, RequestResult};
-use crate::features::imports::state::RESTORE_SETTING;
 use crate::features::quotas::users::SETTING_PREFIX as QUOTA_PREFIX;
 
 /// The policies, groups and users of this cluster that match those of the backup, with their incarnations here.

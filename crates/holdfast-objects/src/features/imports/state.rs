@@ -203,8 +203,6 @@ impl ImportProgress {
     }
 }
 
-/// The bucket setting that marks a bucket as created by a restore.
-pub(crate) const RESTORE_SETTING: &str = "restore";
 /// The setting that names the origin of a bucket that is or was a replica.
 pub(crate) const ORIGIN_SETTING: &str = "replica-origin";
 

@@ -11,8 +11,7 @@ use holdfast_s3::policy::past_view::PastView;
 use tokio::sync::watch;
 use tracing::debug;
 
-use crate::access::keys::edit_stored_key;
-use crate::access::past_views::{kept_until_ms, view_of};
+use crate::access::past_views::{expire_view, kept_until_ms, view_of};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 
@@ -25,10 +24,6 @@ const SEARCH_EVERY: Duration = Duration::from_secs(2);
 const SEARCH_WITHIN: Duration = Duration::from_secs(60);
 /// How long the status names an expired key. A key that a user has forgotten must not keep a warning on for ever.
 const NAMED_AFTER_EXPIRY_S: u64 = 7 * 24 * 3_600;
-
-pub(super) fn expire_by(key: &mut AccessKey, until_s: u64) {
-    key.expires_s = Some(key.expires_s.map_or(until_s, |expires_s| expires_s.min(until_s)));
-}
 
 pub(in crate::features) async fn watch_keys(backend: Arc<Backend>, mut changes: watch::Receiver<()>) {
     loop {
@@ -61,13 +56,7 @@ async fn follow_rules(backend: &Backend, seen: &AccessKey, view: &PastView) -> B
     let Some(until_s) = until_s.filter(|until_s| seen.expires_s.is_none_or(|expires_s| *until_s < expires_s)) else {
         return Ok(());
     };
-    let shorten = |key: &mut AccessKey| {
-        // Another key may have taken the id meanwhile.
-        if key.boundary == seen.boundary {
-            expire_by(key, until_s);
-        }
-    };
-    edit_stored_key(&backend.client, &seen.id, shorten).await.map(drop)
+    expire_view(backend, seen, until_s).await
 }
 
 fn report(backend: &Backend, keys: &[(AccessKey, Arc<PastView>)]) {

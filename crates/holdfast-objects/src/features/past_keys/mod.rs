@@ -19,7 +19,7 @@ use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_s3::encoding::time::iso_date;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
-use crate::access::past_views::{kept_until_ms, obstacle, view_of};
+use crate::access::past_views::{expire_by, kept_until_ms, obstacle, view_of};
 use crate::access::{Caller, WantedAction, open_bucket_for_operator};
 use crate::backend::Backend;
 use crate::error::{RequestError, RequestResult};
@@ -50,7 +50,7 @@ pub async fn admit(backend: &Backend, creator: &Caller, key: &mut AccessKey) -> 
         return Err(RequestError::conflict("no_such_past", why, what_to_do));
     }
     if let Some(until_ms) = kept_until_ms(backend, &bucket, &view).await? {
-        expiry::expire_by(key, until_ms / 1_000);
+        expire_by(key, until_ms / 1_000);
     }
     Ok(())
 }

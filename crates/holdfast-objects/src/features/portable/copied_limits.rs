@@ -12,12 +12,10 @@ use holdfast_core::types::bucket::{Bucket, BucketAccess};
 use holdfast_s3::configuration::encryption::ENCRYPTION;
 use holdfast_s3::configuration::quota::QUOTA;
 
+use crate::access::past_views::{COPIED_LIMITS_SETTING, REPLICATED_REMOVALS};
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::error::BackendResult;
-
-/// The bucket setting with the hashes of the limits that were copied from the origin, separated by spaces.
-pub(crate) const COPIED_LIMITS_SETTING: &str = "copied-limits";
 
 const LIMIT_NAMES: [&str; 5] = ["quota", "policy", "public access block", "owner", "encryption"];
 
@@ -69,9 +67,16 @@ pub(crate) async fn overwritten_limits(
 }
 
 /// Records which limits (quota, policy) a replica is about to copy from its origin, which is exempt from them. The
-/// previously copied limits stay recorded, in case storing the new ones fails.
-pub(crate) async fn mark_as_copied(backend: &Backend, bucket: &Bucket, new: LimitHashes) -> BackendResult<()> {
-    let all = [copied_hashes(backend, bucket).await?, new].concat();
+/// previously copied limits stay recorded, in case storing the new ones fails. It also records whether the origin
+/// replicates its removals, because only then do the copied lifecycle rules take versions from the replica.
+pub(crate) async fn mark_as_copied(
+    backend: &Backend,
+    bucket: &Bucket,
+    new: LimitHashes,
+    sends_removals: bool,
+) -> BackendResult<()> {
+    let mut all = [copied_hashes(backend, bucket).await?, new].concat();
+    all.push(sends_removals.then(|| REPLICATED_REMOVALS.to_owned()));
     let value = Arc::<str>::from(Vec::from_iter(all.into_iter().flatten()).join(" "));
     let name = bucket_setting_name(bucket.settings.id, COPIED_LIMITS_SETTING);
     backend
