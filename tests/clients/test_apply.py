@@ -181,7 +181,7 @@ def test_each_mistake_is_named_before_anything_changes(site):
         assert place in done.stderr and advice in done.stderr and "hunter2" not in done.stderr, wrong
     assert "did you mean locked?" in apply(site, '[audit]\nbucket = "loked"\n', "--dry-run", check=False).stderr
     typo = apply(site, '[buckets.photos]\n[keys.new]\nrights = ["read"]\nbuckets = ["photso", "photos", "locked"]\n', "--dry-run").stderr
-    assert typo.count("neither exists") == 1 and "photso neither exists nor is declared; did you mean photos?" in typo
+    assert typo.count("does not exist") == 1 and "photso does not exist; did you mean photos?" in typo
     assert "hunter2" not in apply(site, '[keys.app]\nid = "app-id"\nsecret_env = "hunter2hunter2"\n', "--check").stderr
     assert exported(site) == before
 

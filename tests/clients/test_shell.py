@@ -215,7 +215,7 @@ def new_key(flags: str) -> dict[str, str]:
 with check("the commands for objects work with a limited key, and a refusal points to the rights"):
     holdfast("mb hf://team")
     team = new_key("team --bucket team --rights read-write --prefix ours/ --for 30d")
-    assert re.search(r" team .* limited\n", holdfast("key ls"))
+    assert re.search(r" team .* read, write on team/ours/ until \S+\n", holdfast("key ls"))
     assert holdfast("ls", **team).split()[2:] == ["team"]
     large = write_file(WORK / "tree/large", random_bytes(9 * harness.MIB))
     holdfast("sync tree hf://team/ours", **team)
@@ -243,7 +243,7 @@ with check("a bucket becomes public only after a yes, and --public replaces no o
     holdfast("bucket policy team --public", ok=1, typed=b"\n")
     assert "no policy" in holdfast("bucket policy team")
     assert "team/web/*" in holdfast("bucket policy team --public --prefix web/", typed=b"yes\n")
-    assert "another policy" in holdfast("bucket policy team --public --yes", ok=1)
+    assert re.search(r'team/web/\*.*"arn:aws:s3:::team/\*', holdfast("bucket policy team --public --yes"), re.DOTALL)
     assert json.loads(holdfast("bucket policy hf://team --json"))["public"]
 
 harness.finish()

@@ -27,7 +27,7 @@ def limited_key(page: Page, other: Page) -> None:
     page.get_by_label("Prefix").fill("2026/")
     page.get_by_role("button", name="New key").click()
     key, secret = re.findall(r"=(\S+)", page.locator(".command code", has_text="AWS_ACCESS_KEY_ID").inner_text())
-    page.get_by_role("button", name="Rights of reports: limited").click()
+    page.get_by_role("button", name="Rights of reports: read on team/2026/").click()
     sheet = page.get_by_role("form", name="Rights of reports")
     expect(sheet).to_contain_text("Allows this key to read: on all objects of team that begin with 2026/.")
     picture(page, "rights-wide-light", full=True)

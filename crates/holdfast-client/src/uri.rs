@@ -7,6 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use holdfast_s3::limits::KEY_BYTES_MAX;
+use holdfast_s3::model::addresses::path_in;
 
 use crate::error::Error;
 use crate::shell_quote::quote;
@@ -134,9 +135,9 @@ impl fmt::Display for HfUri {
 impl FromStr for HfUri {
     type Err = UriError;
 
-    /// Parses `hf://bucket/key`, `s3://bucket/key` or `bucket/key`.
+    /// Parses `hf://bucket/key`, `s3://bucket/key`, `arn:aws:s3:::bucket/key` or `bucket/key`.
     fn from_str(text: &str) -> Result<Self, UriError> {
-        let rest = match SCHEMES.iter().find_map(|scheme| text.strip_prefix(scheme)) {
+        let rest = match path_in(text) {
             Some(rest) => rest,
             None if text.contains("://") => return Err(UriError::OtherScheme(text.to_owned())),
             None => text,

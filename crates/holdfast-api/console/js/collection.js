@@ -28,6 +28,13 @@ import { policyWarnings } from "./policy.js";
  * @property {(item: T, run: Feedback["run"], refresh: () => Promise<void>) => unknown} [actions] Further buttons of a row.
  */
 
+/**
+ * The warnings in the answer to a save. An answer has them at its top, or in the one item of its list.
+ * @type {(answer: unknown) => string[]}
+ */
+const warningsIn = (answer) => [answer, ...Object.values(answer ?? {}).flat()]
+  .flatMap((part) => /** @type {{ warnings?: string[] } | null | undefined} */ (part)?.warnings ?? []);
+
 /** @type {<T extends { name: string }>(collection: Collection<T>) => Promise<HTMLElement>} */
 export async function collectionSheet({ title, noun, about, load, columns, cells, editor, isFixed, search, deletion, actions }) {
   const [list, editing, warnings, told] = [h("div"), h("div", { class: "editor" }), h("div", { class: "feedback", role: "status" }), feedback()];
@@ -67,13 +74,14 @@ export async function collectionSheet({ title, noun, about, load, columns, cells
     const submit = async () => {
       // The routes create or replace, so a new item would silently replace one of its name.
       if (!item && (await load()).some((other) => other.name === name())) throw refusal(`the ${noun} ${name()} exists already`, "choose another name");
-      await save(name()).catch(async (problem) => {
+      const answer = await save(name()).catch(async (problem) => {
         // A save can take several requests, and the list must show what the earlier ones have done.
         await refresh();
         throw problem;
       });
       say(`The ${noun} ${name()} is saved.`);
       close();
+      put(warnings, policyWarnings(warningsIn(answer)));
       await refresh();
     };
     const label = item ? `Edit ${item.name}` : `New ${noun}`;

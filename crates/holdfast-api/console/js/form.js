@@ -48,6 +48,36 @@ export function text(label, { hint, ...attributes } = {}) {
   return control(label, input, hint, () => input.value);
 }
 
+/**
+ * The warning of `prefix_warning` in `holdfast-s3/src/admin/slips.rs`, or nothing.
+ * @type {(prefix: string) => string | undefined}
+ */
+function prefixWarning(prefix) {
+  const address = /^(?:hf:\/{2}|s3:\/{2}|arn:aws:s3:::)[^/]*\/?(.*)$/s.exec(prefix)?.[1];
+  const why = address !== undefined ? "is the beginning of a key, and takes no address"
+    : /[*?]/.test(prefix) ? "has no wildcards, so * and ? match only themselves"
+    : /^\.?\//.test(prefix) ? "is no path, so it covers only keys that begin with that slash"
+    : /[^/]$/.test(prefix) && `is no folder, so it also covers keys such as "${prefix}-other/a"`;
+  const folder = (address ?? prefix).split(/[*?]/)[0].replace(/^(\.\/)*\/*|\/+$/g, "");
+  return why ? `the prefix "${prefix}" ${why}; ${folder ? `for a folder, write "${folder}/"` : "for all objects, leave it out"}` : undefined;
+}
+
+/**
+ * The prefix of a rule. It warns while the user types, because a rule may begin to delete as soon as it is saved.
+ * @type {(label: string, attributes?: Attributes) => Control<string>}
+ */
+export function prefixInput(label, attributes) {
+  const line = text(label, attributes);
+  const warning = h("small", { class: "break", "aria-live": "polite", hidden: true });
+  line.input.addEventListener("input", () => {
+    const said = prefixWarning(line.value());
+    warning.hidden = !said;
+    put(warning, said && [h("span", { class: "tag watch" }, "warning"), " ", said]);
+  });
+  line.node.append(warning);
+  return line;
+}
+
 /** @type {(label: string, attributes?: Attributes) => Control<string>} */
 export const secret = (label, attributes) => text(label, { type: "password", autocomplete: "new-password", ...attributes });
 

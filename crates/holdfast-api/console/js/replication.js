@@ -4,7 +4,7 @@
 import { get, send } from "./api.js";
 import { itemPath } from "./collection.js";
 import { h, put, state, table, withCode } from "./dom.js";
-import { actionsColumn, checkbox, choice, feedback, fields, rowButton, text } from "./form.js";
+import { actionsColumn, checkbox, choice, feedback, fields, prefixInput, rowButton, text } from "./form.js";
 import { ago, counted, span } from "./format.js";
 import { problemSheet, say } from "./notice.js";
 import { LATE_MS } from "./vitals.js";
@@ -43,7 +43,7 @@ export function replicationRules(now, remotes, form, removal) {
   if (!remotes.length) return [listed, h("p", {}, h("a", { href: "/console/remotes" }, "Add a remote"), " to replicate it.")];
   const remote = choice("Remote", remotes.map((name) => [name]), remoteNow);
   const target = text("Bucket there", { required: true, value: targetNow });
-  const prefix = text("Only keys that begin with", { placeholder: "all objects" });
+  const prefix = prefixInput("Only keys that begin with", { placeholder: "all objects" });
   const removals = checkbox("A version that is removed here for good is removed there, too");
   const wanted = () => {
     // Of two rules whose prefixes overlap, the more specific one decides.

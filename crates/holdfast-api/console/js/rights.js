@@ -1,8 +1,8 @@
 // The fields that say what an access key may do, and the sheet that changes that.
 
-import { send } from "./api.js";
+import { get, send } from "./api.js";
 import { h } from "./dom.js";
-import { USER_RULE, button, choice, fields, form, text, words } from "./form.js";
+import { USER_RULE, button, choice, fields, form, refusal, text, words } from "./form.js";
 import { when } from "./format.js";
 import { say } from "./notice.js";
 import { inWords, policyInput, policyWarnings } from "./policy.js";
@@ -48,6 +48,45 @@ export function pastInWords(boundary) {
   if (!boundary?.startsWith('{"SeesThePast"')) return undefined;
   const { Bucket, Prefix, At } = JSON.parse(boundary).SeesThePast;
   return `${Bucket}${Prefix ? `/${Prefix}` : ""} as it was at ${when(At)}`;
+}
+
+/** The actions in the statements of a ready-made policy, and the right for which each list stands. */
+const RIGHT_OF = new Map([
+  ["s3:GetBucketLocation", ""], ["s3:ListBucket,s3:ListBucketVersions", ""], ["s3:ListBucket,s3:ListBucketVersions,s3:ListBucketMultipartUploads", ""],
+  ["s3:GetObject*", "read"], ["s3:*", "admin"], ["s3:ReplicateObject,s3:ReplicateDelete", "replicate"],
+  ["s3:PutObject,s3:DeleteObject,s3:PutObjectTagging,s3:DeleteObjectTagging,s3:AbortMultipartUpload,s3:ListMultipartUploadParts", "write"],
+]);
+
+/** A ready-made policy in the words of `holdfast key list`, such as "read on photos". Undefined for a policy that may allow anything else. */
+function scopeInWords(policy) {
+  const statements = [JSON.parse(policy).Statement].flat();
+  const allowing = statements.filter((one) => one.Effect === "Allow");
+  const rights = allowing.map((one) => (Array.isArray(one.Resource) ? RIGHT_OF.get(String(one.Action)) : undefined));
+  if (rights.includes(undefined) || !rights.some(Boolean)) return undefined;
+  const paths = (some) => [...new Set(some.flatMap((one) => one.Resource).map((arn) => String(arn).replace("arn:aws:s3:::", "")))];
+  const objects = paths(allowing.filter((_, at) => rights[at])).filter((path) => path.includes("/"));
+  if (!paths(allowing).every((path) => objects.some((listed) => listed === path || listed.startsWith(`${path}/`)))) return undefined;
+  const places = objects.map((path) => (path === "*/*" ? "all buckets" : path.replace(/^([^/]*)\/\*$|\*$/, "$1").replace(/\$\{([*?$])\}/g, "$1")));
+  const end = statements.find((one) => one.Effect === "Deny" && one.Action === "*")?.Condition?.DateGreaterThanEquals?.["aws:CurrentTime"];
+  return `${rights.filter(Boolean).join(", ")} on ${places.join(", ")}${end ? ` until ${when(end)}` : ""}`;
+}
+
+/** What a key may do, in a few words. */
+export function rightsInShort({ policy, boundary, user }) {
+  if (pastInWords(boundary)) return "sees the past";
+  return (policy ? scopeInWords(policy) ?? "by its own policy" : user ? "as its user" : "all") + (boundary ? ", within a boundary" : "");
+}
+
+/**
+ * The id of the key that has this id or name. If none has, it is the text itself, so that the node says what it lacks.
+ * @type {(text: string) => Promise<string>}
+ */
+export async function keyId(text) {
+  const { keys } = await get("/v1/keys");
+  if (keys.some((key) => key.access_key_id === text)) return text;
+  const ids = keys.filter((key) => key.name === text).map((key) => key.access_key_id);
+  if (ids.length > 1) throw refusal(`${ids.length} keys have the name ${text}`, `write the id of one, such as ${ids[0]}`);
+  return ids[0] ?? text;
 }
 
 const boundaryInWords = (boundary) => (pastInWords(boundary) ? [h("p", { class: "break" }, `It only reads ${pastInWords(boundary)}.`)]

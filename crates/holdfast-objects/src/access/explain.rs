@@ -11,6 +11,7 @@ use std::sync::Arc;
 use holdfast_core::types::bucket::{Bucket, KeyState};
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::admin::chosen_keys::TEMPORARY_ID_PREFIX;
+use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::policy::{Permission, action_named, is_on_object, plain_action};
 
@@ -120,6 +121,12 @@ fn checked_action(question: &Question<'_>) -> RequestResult<&'static str> {
             "name one action as policies do, such as s3:GetObject or s3:ListBucket",
         )
     })?;
+    if !question.bucket.is_empty() && check_bucket_name(question.bucket).is_err() {
+        return Err(RequestError::bad_request(
+            format!("no bucket can have the name {:.80}", question.bucket),
+            "write 3 to 63 lower-case letters, digits, dots and hyphens",
+        ));
+    }
     let missing = if question.bucket.is_empty() && action != "ListAllMyBuckets" {
         "a bucket"
     } else if question.key.is_empty() && is_on_object(action) {
@@ -169,7 +176,7 @@ async fn caller_of(
                 "ask about the access key that it came from, and see `holdfast role list`",
             ));
         }
-        let advice = "take the id from `holdfast key list`; the name of a key or of its user does not work here";
+        let advice = "take the id from `holdfast key list`; the name of a user does not work here";
         return of_key("no access key has this id", advice);
     };
     if key.state != KeyState::Enabled {

@@ -20,7 +20,7 @@ use crate::backend::Backend;
 use crate::error::BackendResult;
 
 /// Most buckets or users that the review of one policy checks, because each may cost a read of the registry.
-const NAMES_CHECKED_MAX: usize = 16;
+pub(crate) const NAMES_CHECKED_MAX: usize = 16;
 
 /// Refuses a policy that an older member cannot parse. That member would fail every request of its holder.
 pub fn require_readable(backend: &Backend, policy: &AccessPolicy) -> BackendResult<()> {

@@ -135,6 +135,21 @@ impl Caller {
     }
 
     fn ask_policy(&self, policy: AskedPolicy<'_>, request: &PolicyRequest<'_>) -> Permission {
+        // The right to read omits `GetBucketVersioning`. A key that sees the past has it along with `GetBucketLocation`,
+        // because its bucket is known to have versions.
+        let location;
+        let request = if self.past.is_some()
+            && request.action == "GetBucketVersioning"
+            && policy.parsed.permission(request) == Permission::Unstated
+        {
+            location = PolicyRequest {
+                action: "GetBucketLocation",
+                ..*request
+            };
+            &location
+        } else {
+            request
+        };
         match &self.recorder {
             Some(recorder) => recorder.ask(policy, request),
             None => policy.parsed.permission(request),

@@ -10,4 +10,5 @@ pub mod role_changes;
 pub mod sealed_requests;
 pub mod secrets;
 mod shared_keys;
+pub mod slips;
 pub mod user_reports;

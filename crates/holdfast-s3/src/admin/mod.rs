@@ -5,3 +5,4 @@ pub mod audit;
 pub mod chosen_keys;
 pub mod replication_status;
 pub mod secret_names;
+pub mod slips;

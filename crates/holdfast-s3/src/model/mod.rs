@@ -2,6 +2,7 @@
 //! ACLs, tags, encryption, parts, ranges, conditions, versions and locks.
 
 pub mod acl;
+pub mod addresses;
 pub mod checksum;
 pub mod digests;
 pub mod encryption;

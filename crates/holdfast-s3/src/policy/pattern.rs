@@ -195,6 +195,14 @@ impl Pattern {
         }
     }
 
+    /// The prefix of a resource pattern that has the form `BUCKET/PREFIX*`.
+    pub(super) fn key_prefix(&self) -> Option<&str> {
+        match &self.0[..] {
+            [Piece::Text(text), Piece::Anything] => Some(text.split_once('/')?.1),
+            _ => None,
+        }
+    }
+
     /// Whether the resource pattern can match any object if `object` is true, or any bucket if it is false.
     pub(super) fn can_match(&self, object: bool) -> bool {
         let has_slash = self

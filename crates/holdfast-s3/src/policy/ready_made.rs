@@ -1,9 +1,13 @@
 //! Writes the policies for the usual cases, so that people need not write JSON.
 
+use std::fmt;
+
 use serde_json::{Value, json};
 
 use crate::encoding::time::iso_date;
+use crate::encoding::written_time::WrittenTime;
 use crate::error::{S3Error, S3Result};
+use crate::model::addresses::{S3_ARN, bucket_in};
 use crate::model::names::{check_bucket_name, check_key};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,6 +23,14 @@ pub enum KeyRight {
     /// buckets.
     Replicate,
 }
+
+/// Each right, with the name that people write.
+pub const RIGHTS: [(&str, KeyRight); 4] = [
+    ("read", KeyRight::Read),
+    ("write", KeyRight::Write),
+    ("admin", KeyRight::Admin),
+    ("replicate", KeyRight::Replicate),
+];
 
 /// What an access key may do.
 #[derive(Clone, Debug)]
@@ -122,6 +134,51 @@ impl KeyScope {
     }
 }
 
+impl fmt::Display for KeyScope {
+    /// Writes the scope like `read, write on photos/2026/`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rights = RIGHTS.iter().filter(|(_, right)| self.rights.contains(right));
+        let rights = Vec::from_iter(rights.map(|(name, _)| *name)).join(", ");
+        let slash = if self.prefix.is_empty() { "" } else { "/" };
+        let places = self.buckets.iter().map(|name| format!("{name}{slash}{}", self.prefix));
+        match Vec::from_iter(places).join(", ").as_str() {
+            "" => write!(f, "{rights} on all buckets")?,
+            places => write!(f, "{rights} on {places}")?,
+        }
+        match self.until_s {
+            Some(until_s) => write!(f, " until {:.19}Z", iso_date(until_s.saturating_mul(1_000))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The scope that generates exactly this policy, if there is one. The limits are read from where a ready-made policy
+/// has them, and then tried with each set of rights.
+pub fn scope_of(policy: &Value) -> Option<KeyScope> {
+    let last = policy["Statement"].as_array()?.last()?;
+    let paths = |at: usize| {
+        let resources = policy["Statement"][at]["Resource"].as_array().into_iter().flatten();
+        resources.filter_map(|arn| arn.as_str()?.strip_prefix(S3_ARN))
+    };
+    let escaped = (paths(1).next()).and_then(|path| path.split_once('/')?.1.strip_suffix('*'));
+    let prefix = escaped.unwrap_or_default().replace("${?}", "?").replace("${*}", "*");
+    let until = last["Condition"]["DateGreaterThanEquals"]["aws:CurrentTime"].as_str();
+    let buckets = paths(0).filter(|name| !name.contains(['*', '/']));
+    let mut scope = KeyScope {
+        rights: Vec::new(),
+        buckets: buckets.map(str::to_owned).collect(),
+        prefix: prefix.replace("${$}", "$"),
+        until_s: (until.and_then(WrittenTime::parse_with_zone)).and_then(|it| it.time.as_second().try_into().ok()),
+    };
+    let is_same = |text: String| serde_json::from_str(&text).is_ok_and(|made: Value| made == *policy);
+    let is_found = (1..1 << RIGHTS.len()).any(|chosen: usize| {
+        let rights = RIGHTS.iter().enumerate().filter(|(bit, _)| chosen >> bit & 1 == 1);
+        scope.rights = rights.map(|(_, (_, right))| *right).collect();
+        scope.policy().is_ok_and(is_same)
+    });
+    is_found.then_some(scope)
+}
+
 /// The bucket policy that lets everybody read the objects with a prefix, and list nothing.
 pub fn public_read(bucket: &str, prefix: &str) -> S3Result<String> {
     let objects = format!("{}/{}", bucket_arn(bucket)?, with_prefix(prefix)?);
@@ -134,9 +191,10 @@ fn document(statements: &[Value]) -> String {
     json!({"Version": "2012-10-17", "Statement": statements}).to_string()
 }
 
-fn bucket_arn(name: &str) -> S3Result<String> {
+fn bucket_arn(text: &str) -> S3Result<String> {
+    let name = bucket_in(text);
     check_bucket_name(name)?;
-    Ok(format!("arn:aws:s3:::{name}"))
+    Ok(format!("{S3_ARN}{name}"))
 }
 
 /// The pattern that matches all keys with `prefix`. Any `$`, `*` and `?` in the prefix are escaped.

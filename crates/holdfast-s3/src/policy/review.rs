@@ -7,18 +7,41 @@
 //! An *unenforceable* restriction is a fault that release 0.4.0 has accepted. Only a server refuses it, because only a
 //! server knows whether the text is already stored (rule I8).
 
+use std::collections::BTreeSet;
+
+use crate::admin::slips::prefix_warning;
 use crate::model::names::{ACCOUNT, check_bucket_name};
 use crate::policy::condition::{Condition, Test};
 use crate::policy::context::ANONYMOUS;
 use crate::policy::keys::{ConditionKey, Fact, PRINCIPAL_TAGS, ValueKind, WriteFact};
 use crate::policy::pattern::{Budget, Pattern};
 use crate::policy::principal::Principal;
-use crate::policy::{Permission, PolicyHolder, PolicyRequest, Statement, actions};
+use crate::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest, Statement, actions};
 
 /// The most findings of each kind that a policy keeps. Nobody would read more, and parsed policies stay in memory.
 const FINDINGS_MAX: usize = 8;
 /// The actions for which the review warns if a statement has a condition on a key that they lack.
 const MAIN_ACTIONS: [&str; 4] = ["GetObject", "PutObject", "DeleteObject", "ListBucket"];
+
+impl AccessPolicy {
+    /// The buckets that any statement names without a wildcard. A mistyped one in a `Deny` protects nothing.
+    pub fn mentioned_buckets(&self) -> BTreeSet<&str> {
+        let resources = self.statements.iter().flat_map(|it| &it.resources.listed);
+        let parts = resources.map(Pattern::bucket_part);
+        let whole = parts.filter_map(|(name, is_whole)| is_whole.then_some(name));
+        whole.filter(|name| check_bucket_name(name).is_ok()).collect()
+    }
+
+    /// Warns of odd prefixes in the policy's resources. They suit the moment at which the policy is set.
+    pub fn prefix_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let resources = self.statements.iter().flat_map(|it| &it.resources.listed);
+        for warning in resources.filter_map(Pattern::key_prefix).filter_map(prefix_warning) {
+            push_once(&mut warnings, warning);
+        }
+        warnings
+    }
+}
 
 #[derive(Default, Debug)]
 pub(super) struct Findings {

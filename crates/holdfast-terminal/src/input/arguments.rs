@@ -3,7 +3,8 @@
 use std::str::FromStr;
 
 use holdfast_client::HfUri;
-use holdfast_client::uri::{SCHEMES, UriError};
+use holdfast_client::uri::UriError;
+use holdfast_s3::model::addresses::{bucket_in, name_in_arn, path_in};
 use holdfast_s3::model::names::{check_bucket_name, check_group_name, check_policy_name, check_user_name};
 
 use crate::input::byte_size::ByteSize;
@@ -26,7 +27,7 @@ impl FromStr for PathOrUri {
         if text == "-" {
             return Ok(Self::Stdio);
         }
-        if SCHEMES.iter().any(|scheme| text.starts_with(scheme)) {
+        if path_in(text).is_some() {
             return text.parse().map(Self::Uri).map_err(|error: UriError| error.to_string());
         }
         if text.is_empty() {
@@ -36,35 +37,34 @@ impl FromStr for PathOrUri {
     }
 }
 
-/// Reads an argument that is BUCKET or hf://BUCKET.
+/// Reads an argument that is the name, the address or the ARN of a bucket.
 pub fn bucket_name(text: &str) -> Result<String, &'static str> {
-    let name = text
-        .strip_prefix("hf://")
-        .or_else(|| text.strip_prefix("s3://"))
-        .unwrap_or(text)
-        .trim_end_matches('/');
+    let name = bucket_in(text);
     check_bucket_name(name).map_err(
         |_| "write the name of one bucket, without a folder: 3 to 63 lower-case letters, digits, dots and dashes",
     )?;
     Ok(name.to_owned())
 }
 
-/// Reads an argument that is the name of a user.
+/// Reads an argument that is the name or the ARN of a user.
 pub fn user_name(text: &str) -> Result<String, String> {
-    check_user_name(text).map_err(|error| error.message)?;
-    Ok(text.to_owned())
+    let name = name_in_arn("user", text).unwrap_or(text);
+    check_user_name(name).map_err(|error| error.message)?;
+    Ok(name.to_owned())
 }
 
-/// Reads an argument that is the name of a group.
+/// Reads an argument that is the name or the ARN of a group.
 pub fn group_name(text: &str) -> Result<String, String> {
-    check_group_name(text).map_err(|error| error.message)?;
-    Ok(text.to_owned())
+    let name = name_in_arn("group", text).unwrap_or(text);
+    check_group_name(name).map_err(|error| error.message)?;
+    Ok(name.to_owned())
 }
 
-/// Reads an argument that is the name of a policy.
+/// Reads an argument that is the name or the ARN of a policy.
 pub fn policy_name(text: &str) -> Result<String, String> {
-    check_policy_name(text).map_err(|error| error.message)?;
-    Ok(text.to_owned())
+    let name = name_in_arn("policy", text).unwrap_or(text);
+    check_policy_name(name).map_err(|error| error.message)?;
+    Ok(name.to_owned())
 }
 
 /// An argument that is either a value, or `off`, which is `None`.

@@ -4,7 +4,7 @@
 import { get, send } from "../api.js";
 import { empty, facts, h, put, state, table } from "../dom.js";
 import { visible } from "../files/names.js";
-import { BUCKET_RULE, button, checkbox, choice, feedback, fields, form, refusal, text, whole } from "../form.js";
+import { BUCKET_RULE, button, checkbox, choice, feedback, fields, form, prefixInput, refusal, text, whole } from "../form.js";
 import { bytes, counted, when } from "../format.js";
 import { say } from "../notice.js";
 import { go, paths } from "../router.js";
@@ -157,7 +157,7 @@ function settingsForm({ enabled, options }, webhooks) {
   const targets = [["", "nowhere else"], ["bucket", "a bucket"], ...webhooks.map((name) => [`webhook ${name}`, `the webhook ${name}`])];
   const target = choice("Also send to", targets, options.bucket ? "bucket" : `webhook ${options.webhook}`);
   const bucket = text("Private bucket", { ...BUCKET_RULE, required: true, value: options.bucket });
-  const prefix = text("Prefix", { value: options.prefix, hint: "Optional, such as audit/" });
+  const prefix = prefixInput("Prefix", { value: options.prefix, hint: "Optional, such as audit/" });
   const reads = checkbox("Record reads and listings too", options.reads);
   const place = h("div");
   const showTarget = () => put(place, target.value() === "bucket" && fields(bucket, prefix));

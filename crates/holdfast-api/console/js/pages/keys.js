@@ -7,7 +7,7 @@ import { filteredTable } from "../filtered.js";
 import { actionsColumn, button, feedback, fields, form, rowButton, text } from "../form.js";
 import { counted, when } from "../format.js";
 import { problemSheet, say } from "../notice.js";
-import { pastInWords, rightsFields, rightsInWords, rightsSheet, userInput } from "../rights.js";
+import { rightsFields, rightsInShort, rightsInWords, rightsSheet, userInput } from "../rights.js";
 import { paths } from "../router.js";
 
 export async function show(main, { query, session, signal }) {
@@ -40,14 +40,14 @@ export async function show(main, { query, session, signal }) {
 
   const listing = filteredTable({
     caption: "Access keys", row, isLinkable: true, hint: "A name, an ID, or such as user:ada",
-    columns: [["Key", "break name"], isOperator && ["User", "optional"], ["Rights"], ["State"], ["Created", "optional"], actionsColumn()].filter(Boolean),
+    columns: [["Key", "break name"], isOperator && ["User", "optional"], ["Rights", "break name"], ["State"], ["Created", "optional"], actionsColumn()].filter(Boolean),
     words: (key) => [key.access_key_id, key.name, key.user].join(" "), terms: (key) => [`id:${key.access_key_id}`, `user:${key.user ?? ""}`],
   });
 
   async function load() {
     try {
       const { keys } = await get("/v1/keys", {}, signal);
-      listing.show(keys);
+      listing.show(keys.toSorted((a, b) => a.name.localeCompare(b.name)));
       put(list, listing.node);
     } catch (problem) {
       if (problem.name !== "AbortError") put(list, problemSheet(problem, load));
@@ -79,7 +79,7 @@ export async function show(main, { query, session, signal }) {
     const note = (text) => h("span", { class: "dim" }, text);
     // The root key, which cannot be turned off, has no creation time.
     const acts = !key.created ? note("always on") : isOperator ? ofOperator() : key.access_key_id === session.principal ? note("in use here") : keysMax > 0 && remove;
-    const word = pastInWords(key.boundary) ? "sees the past" : key.policy || key.boundary ? "limited" : key.user ? "as its user" : "all";
+    const word = rightsInShort(key);
     const edit = () => put(opened, !isOperator
       ? h("section", { class: "sheet new" }, h("h2", { class: "break" }, `Rights of ${label}`), rightsInWords(key), button("Close", () => put(opened)))
       : rightsSheet(key, () => {

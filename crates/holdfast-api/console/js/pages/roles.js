@@ -8,7 +8,7 @@ import { NAME_RULE, checkbox, choice, fields, lines, moreSettings, rows, secret,
 import { when } from "../format.js";
 import { allOf, labelled, nameLinks, ticks } from "../identity.js";
 import { inWords, policyWarnings } from "../policy.js";
-import { rightsFields } from "../rights.js";
+import { keyId, rightsFields } from "../rights.js";
 
 /**
  * @import { Editor } from "../collection.js"
@@ -46,8 +46,9 @@ function roleEditor(role, providers, allPolicies) {
   return {
     content: [fields(name), trusts.node, rights.fields, policies.node, moreSettings(fields(minutes))],
     name: name.value,
-    save: (name) => send("PUT", itemPath("roles", name), {
-      allows: rights.read(), policies: policies.value(), trusts: trusts.value().map((pair) => pair.join("")),
+    save: async (name) => send("PUT", itemPath("roles", name), {
+      allows: rights.read(), policies: policies.value(),
+      trusts: await Promise.all(trusts.value().map(async ([kind, who]) => kind + (kind === "key:" ? await keyId(who) : who))),
       duration_s_max: minutes.value() === minutesNow ? secondsNow : Number(minutes.value()) * 60,
     }),
   };

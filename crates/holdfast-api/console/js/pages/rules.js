@@ -3,7 +3,7 @@
 import { get, send } from "../api.js";
 import { showConfigurations } from "../configurations.js";
 import { h, meter, put, table } from "../dom.js";
-import { actionsColumn, checkbox, choice, fields, refusal, size, text, whole } from "../form.js";
+import { actionsColumn, checkbox, choice, fields, prefixInput, refusal, size, text, whole } from "../form.js";
 import { bytes, count, counted, when } from "../format.js";
 import { problemSheet } from "../notice.js";
 import { replicationRules } from "../replication.js";
@@ -55,7 +55,7 @@ function ruleRow({ ID, Status, Prefix, Filter = {}, Expiration: { Days, Date: da
 }
 
 function expiry({ configuration: { Rules: rules = [] } = {} }, name, form, remove, signal) {
-  const [prefix, days, place] = [text("Prefix", { placeholder: "all objects", hint: "The start of their names, such as logs/" }),
+  const [prefix, days, place] = [prefixInput("Prefix", { placeholder: "all objects", hint: "The start of their names, such as logs/" }),
     whole("Delete after days", { min: 1, required: true, hint: "Counted from the upload" }), h("div", { class: "stack" })];
   if (rules.length) drawForecast(place, name, signal).catch((problem) => put(place, problemSheet(problem)));
   const withRule = () => {
@@ -110,7 +110,7 @@ function events({ configuration: now = {}, backlog = [] }, name, form, remove, w
     : h("p", {}, "No webhook is told when objects change.");
   if (webhooks?.length === 0) return [listed, h("p", {}, h("a", { href: "/console/webhooks" }, "Add a webhook"), " to send events.")];
   const webhook = webhooks ? choice("Webhook", webhooks.map((one) => [one])) : text("Webhook", { required: true, hint: "The operator knows its name" });
-  const filters = { prefix: text("Keys that begin with", { placeholder: "anything" }), suffix: text("Keys that end with", { placeholder: "anything" }) };
+  const filters = { prefix: prefixInput("Keys that begin with", { placeholder: "anything" }), suffix: text("Keys that end with", { placeholder: "anything" }) };
   const kinds = [...EVENTS].map(([event, word]) => [event, checkbox(word, word !== "tagged")]);
   const wanted = () => {
     const Events = kinds.filter(([, box]) => box.value()).map(([event]) => event);

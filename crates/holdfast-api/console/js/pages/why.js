@@ -6,6 +6,7 @@ import { send } from "../api.js";
 import { h, put, sign, state, withCode } from "../dom.js";
 import { checkbox, feedback, fields, form, moreSettings, text } from "../form.js";
 import { inWords, policyText } from "../policy.js";
+import { keyId } from "../rights.js";
 import { go, paths } from "../router.js";
 
 /**
@@ -25,9 +26,9 @@ const sentence = (text) => withCode(text.charAt(0).toUpperCase() + text.slice(1)
 function questionForm(query) {
   /** @type {(name: string) => string} */
   const given = (name) => query.get(name) ?? "";
-  const id = text("Access key ID", { value: given("access_key_id"), placeholder: "none: anonymous" });
+  const id = text("Access key ID", { value: given("access_key_id"), placeholder: "none: anonymous", hint: "Or the key's name" });
   const action = text("Action", { value: given("action"), required: true, list: "actions", hint: "Such as GetObject" });
-  const bucket = text("Bucket", { value: given("bucket") });
+  const bucket = text("Bucket", { value: given("bucket"), hint: "Or an address, or an ARN" });
   const key = text("Object", { value: given("key"), hint: "For a listing, its prefix" });
   const version = text("Version", { value: given("version"), placeholder: "the current one" });
   const address = text("The client's IP address", { value: given("address") });
@@ -69,8 +70,11 @@ export async function show(main, { query, signal }) {
     h("p", { class: "lead" }, "The cluster judges a request by the rights that hold now. It does not run the request.")),
   h("div", { class: "sheet" }, questionForm(query), told.node), result);
   if (!query.get("action")) return;
-  const question = { ...Object.fromEntries(TEXT_FIELDS.map((name) => [name, query.get(name) || undefined])), tls: query.has("tls") };
+  const asked = Object.fromEntries(TEXT_FIELDS.map((name) => [name, query.get(name) || undefined]));
+  const [, bucket, key] = /^(?:hf:\/{2}|s3:\/{2}|arn:aws:s3:::)?([^/]*)\/?(.*)$/s.exec(asked.bucket ?? "") ?? [];
   await told.run(async () => {
+    const id = asked.access_key_id && await keyId(asked.access_key_id);
+    const question = { ...asked, access_key_id: id, bucket: bucket || undefined, key: asked.key ?? (key || undefined), tls: query.has("tls") };
     put(result, answer(await send("POST", "/v1/explain", question, { signal })));
     // On a small screen the form fills the window.
     result.querySelector("p")?.scrollIntoView({ block: "nearest" });

@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use holdfast_client::types::identity::{GroupChange, GroupJson, GroupList, NewGroup};
 use holdfast_objects::access::identity::{Grants, StoredGroup};
 use holdfast_objects::admin::identity::{AdminError, Identities, IdentityChange, NameChange};
+use holdfast_objects::admin::slips::grant_slips;
 use holdfast_s3::model::names::check_group_name;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -132,6 +133,7 @@ pub(crate) async fn create(
     notes.grants(&Grants::default(), &group.grants);
     notes.record(&caller);
     let mut list = GroupList::default();
+    (list.warnings).extend(grant_slips(&app.backend, &caller, &Grants::default(), &group.grants).await);
     list.groups.push(group_json(name, group, Vec::new()));
     Ok(SortedJson(list))
 }
@@ -170,8 +172,11 @@ pub(crate) async fn change(
     notes.state(group.before.is_enabled, group.after.is_enabled);
     notes.grants(&group.before.grants, &group.after.grants);
     notes.record(&caller);
+    let slips = grant_slips(&app.backend, &caller, &group.before.grants, &group.after.grants).await;
     let answer = one_group(&identities, name, group.after).await;
-    answer.map_err(Problem::with_unknown_state)
+    let mut answer = answer.map_err(Problem::with_unknown_state)?;
+    answer.0.warnings.extend(slips);
+    Ok(answer)
 }
 
 /// Delete a group

@@ -1,5 +1,7 @@
 //! Access keys. The secret is returned once, when a key is created.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
@@ -16,11 +18,12 @@ use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings,
 use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_objects::admin::identity::{AdminError, AdminResult, Identities, KeyChange, Kind};
 use holdfast_objects::admin::own_keys::KeyOwner;
+use holdfast_objects::admin::slips::{key_slips, policy_slips};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features::past_keys;
 use holdfast_s3::admin::chosen_keys::check_key_of;
 use holdfast_s3::model::names::check_user_name;
-use holdfast_s3::policy::dialect::translate_for_key;
+use holdfast_s3::policy::dialect::{Dialect, translate_for_key};
 use holdfast_s3::policy::past_view::PastView;
 use http::StatusCode;
 use serde::Deserialize;
@@ -154,9 +157,11 @@ async fn created(backend: &Backend, caller: &Caller, key: AccessKey) -> ApiResul
         let past = view.map(|view| format!(", reads {view}")).unwrap_or_default();
         (record.subject, record.detail) = (key.id.clone(), format!("named {}{user}{policy}{past}", key.name));
     });
+    let mut warnings = key_warnings(backend, &key).await;
+    warnings.extend(key_slips(backend, caller, &key).await);
     let response = SortedJson(KeyCreated {
         status: Success::Success,
-        key: key_json(&key, key_warnings(backend, &key).await),
+        key: key_json(&key, warnings),
         secret_access_key: key.secret,
     });
     Ok((StatusCode::CREATED, response).into_response())
@@ -260,13 +265,16 @@ pub(crate) async fn replace_policy(
 ) -> ApiResult<SortedJson<KeyChanged>> {
     caller.require_key_manager()?;
     let policy = policy_of(document(body).await?, &state.backend)?;
-    if policy.is_none() {
+    let Some(policy) = policy else {
         return Err(Problem::bad_request(
             "the body has neither `policy` nor `rights`",
             "send one of them, or use DELETE to give the key all rights",
         ));
-    }
-    change(state, caller, id, |key| key.policy.clone_from(&policy)).await
+    };
+    let slips = policy_slips(&state.backend, &caller, &policy, Dialect::Aws).await;
+    let mut answer = change(state, caller, id, |key| key.policy = Some(Arc::clone(&policy))).await?;
+    answer.0.key.warnings.extend(slips);
+    Ok(answer)
 }
 
 /// Remove the policy of an access key

@@ -6,6 +6,7 @@ use holdfast_client::types::access::KeyRights;
 use holdfast_client::types::identity::{NewPolicy, PolicyJson, PolicyList};
 use holdfast_objects::access::identity::{Labels, StoredPolicy};
 use holdfast_objects::admin::identity::{AdminError, Identities, IfExists};
+use holdfast_objects::admin::slips::policy_slips;
 use holdfast_objects::backend::Backend;
 use holdfast_s3::model::names::check_policy_name;
 use holdfast_s3::policy::built_in::built_in;
@@ -134,7 +135,11 @@ pub(crate) async fn set(
     let detail = format!("dialect {}: {text:.2048}", dialect.name());
     caller.source.audit(|record| record.detail = detail);
     let answer = policy_list(&identities, vec![(name, stored)]).await;
-    answer.map_err(Problem::with_unknown_state)
+    let mut answer = answer.map_err(Problem::with_unknown_state)?;
+    for policy in &mut answer.0.policies {
+        (policy.warnings).extend(policy_slips(&app.backend, &caller, &text, dialect).await);
+    }
+    Ok(answer)
 }
 
 fn text_of(mut allows: KeyRights, dialect: Dialect, backend: &Backend) -> ApiResult<String> {

@@ -6,6 +6,7 @@ use holdfast_client::types::identity::{RoleDefinition, RoleDetails, RoleDetailsL
 use holdfast_node::cluster::ClusterClient;
 use holdfast_objects::access::sts::roles::{self, StoredRole};
 use holdfast_objects::admin::role_changes::{review_role, set_role};
+use holdfast_objects::admin::slips::role_slips;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::backend::oidc::providers;
 use holdfast_objects::server::Operator;
@@ -124,8 +125,13 @@ pub(crate) async fn set(
             .source
             .audit(|record| record.detail = format!("policies {names:.2048}"));
     }
+    let mut slips = role_slips(&app.backend, &caller, operator, &role).await;
     let answer = role_list(&app.backend, operator, vec![(name, role)]).await;
-    answer.map_err(Problem::with_unknown_state)
+    let mut answer = answer.map_err(Problem::with_unknown_state)?;
+    for role in &mut answer.0.roles {
+        role.warnings.append(&mut slips);
+    }
+    Ok(answer)
 }
 
 async fn check_trusted(client: &ClusterClient, names: &[String]) -> ApiResult<()> {

@@ -7,6 +7,7 @@ use holdfast_client::types::identity::{NewUser, SHARED, TENANT, UserChange, User
 use holdfast_objects::access::identity::{Grants, StoredUser, UserKind};
 use holdfast_objects::admin::identity::{Identities, IdentityChange, NameChange};
 use holdfast_objects::admin::own_keys::set_keys_max;
+use holdfast_objects::admin::slips::grant_slips;
 use holdfast_objects::admin::user_reports::{UserReport, report_all, report_by_name, report_one};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features::quotas::users::{UserQuota, set_user_quota};
@@ -153,7 +154,10 @@ pub(crate) async fn create(
     notes.add(kind_name(user.kind));
     note_changes(&mut notes, &without_rights, &user);
     notes.record(&caller);
-    changed(&app.backend, operator, &name, user).await
+    let slips = grant_slips(&app.backend, &caller, &without_rights.grants, &user.grants).await;
+    let mut answer = changed(&app.backend, operator, &name, user).await?;
+    answer.0.warnings.extend(slips);
+    Ok(answer)
 }
 
 /// Change a user
@@ -198,7 +202,10 @@ pub(crate) async fn change(
     let mut notes = ChangeNotes::default();
     note_changes(&mut notes, &user.before, &user.after);
     notes.record(&caller);
-    changed(&app.backend, operator, &name, user.after).await
+    let slips = grant_slips(&app.backend, &caller, &user.before.grants, &user.after.grants).await;
+    let mut answer = changed(&app.backend, operator, &name, user.after).await?;
+    answer.0.warnings.extend(slips);
+    Ok(answer)
 }
 
 fn note_changes(notes: &mut ChangeNotes, before: &StoredUser, after: &StoredUser) {

@@ -115,7 +115,8 @@ pub(crate) async fn replace(
         access,
         ..Bucket::clone(&bucket)
     };
-    let warnings = bucket_policy_warnings(&app.backend, &changed).await;
+    let mut warnings = bucket_policy_warnings(&app.backend, &changed).await;
+    warnings.extend(parsed.prefix_warnings());
     Ok(policy_json(Some(text), is_public, warnings))
 }
 

@@ -6,10 +6,12 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
+use holdfast_client::shell_quote::quote;
 use holdfast_client::types::access::{Key, KeyCreated, KeyRights, KeyUser, NewKey};
 use holdfast_client::types::identity::UserDetails;
 use holdfast_s3::policy::built_in::FULL_ACCESS;
 use holdfast_s3::policy::past_view::PastView;
+use holdfast_s3::policy::ready_made::scope_of;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::user_name;
@@ -19,6 +21,7 @@ use holdfast_terminal::print::{Printer, escape_control, note, print_warnings, sh
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::commands::access::key_name::KeyName;
 use crate::commands::access::key_rights::{self, KeyLimitArgs, KeyRightsArgs};
 
 /// Manage access keys
@@ -55,7 +58,7 @@ pub enum KeyCommand {
     },
     Rights(KeyRightsArgs),
     User(KeyUserArgs),
-    /// List all keys, without their secrets
+    /// List all keys with their rights, but without their secrets
     #[command(visible_alias = "ls")]
     List {
         #[command(flatten)]
@@ -63,22 +66,22 @@ pub enum KeyCommand {
     },
     /// Disable a key
     Disable {
-        /// Id of the access key
-        id: String,
+        /// Name or id of the access key
+        key: KeyName,
         #[command(flatten)]
         rest: RestArgs,
     },
     /// Enable a disabled key
     Enable {
-        /// Id of the access key
-        id: String,
+        /// Name or id of the access key
+        key: KeyName,
         #[command(flatten)]
         rest: RestArgs,
     },
     /// Delete a key
     Delete {
-        /// Id of the access key
-        id: String,
+        /// Name or id of the access key
+        key: KeyName,
         #[command(flatten)]
         rest: RestArgs,
     },
@@ -87,8 +90,8 @@ pub enum KeyCommand {
 /// Give a key to a user. Buckets keep their owners
 #[derive(Args, Debug)]
 pub struct KeyUserArgs {
-    /// Id of the access key
-    id: String,
+    /// Name or id of the access key
+    key: KeyName,
     /// Name of the user
     #[arg(value_parser = user_name, required_unless_present = "none")]
     user: Option<String>,
@@ -133,6 +136,12 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
                 let end = (created.key.expires.as_deref()).map(|time| format!(", and expires at {time}"));
                 note(format_args!("note: the key reads {view}{}", end.unwrap_or_default()));
             }
+            if !json && created.key.policy.is_none() && created.key.user.is_none() {
+                note(format_args!(
+                    "note: the key has all rights in all buckets; limit it with `holdfast key rights {} --rights read,write --bucket BUCKET`",
+                    quote(&created.key.access_key_id)
+                ));
+            }
             print_warnings(&created.key.warnings);
             let mut lines = format!(
                 "export AWS_ACCESS_KEY_ID={}",
@@ -153,16 +162,22 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
         KeyCommand::Rights(args) => key_rights::run(&args, &mut out).await?,
         KeyCommand::User(args) => set_user(&args, &mut out).await?,
         KeyCommand::List { rest } => list(&rest.client_or_key()?, &mut out).await?,
-        KeyCommand::Disable { id, rest } => {
-            print_warnings(&rest.client()?.disable_key(&id).await?.key.warnings);
+        KeyCommand::Disable { key, rest } => {
+            let rest = rest.client()?;
+            let id = key.id(&rest).await?;
+            print_warnings(&rest.disable_key(&id).await?.key.warnings);
             print_state(&id, "disabled", &mut out)?;
         }
-        KeyCommand::Enable { id, rest } => {
-            rest.client()?.enable_key(&id).await?;
+        KeyCommand::Enable { key, rest } => {
+            let rest = rest.client()?;
+            let id = key.id(&rest).await?;
+            rest.enable_key(&id).await?;
             print_state(&id, "enabled", &mut out)?;
         }
-        KeyCommand::Delete { id, rest } => {
-            print_warnings(&rest.client_or_key()?.delete_key(&id).await?.key.warnings);
+        KeyCommand::Delete { key, rest } => {
+            let rest = rest.client_or_key()?;
+            let id = key.id(&rest).await?;
+            print_warnings(&rest.delete_key(&id).await?.key.warnings);
             print_state(&id, "deleted", &mut out)?;
         }
     }
@@ -236,7 +251,9 @@ async fn list(rest: &RestClient, out: &mut Printer) -> Result<(), Failure> {
     }
     let tenants = unrestricted_tenants(rest, &answer.keys).await;
     let mut rows = table(&["access key", "name", "state", "created", "rights", "user"]);
-    for key in &answer.keys {
+    let mut keys = Vec::from_iter(&answer.keys);
+    keys.sort_by_cached_key(|key| key.name.to_lowercase());
+    for key in keys {
         let of_key = |warning| format!("{}: {warning}", key.access_key_id);
         print_warnings(&key.warnings.iter().map(of_key).collect::<Vec<_>>());
         // Only the root key has no creation date: it is as old as the cluster, whose founding date is not kept.
@@ -244,23 +261,33 @@ async fn list(rest: &RestClient, out: &mut Printer) -> Result<(), Failure> {
             .created
             .as_deref()
             .map_or_else(|| "at founding".to_owned(), short_date);
-        let rights = match &key.user {
-            _ if key.policy.is_some() || key.boundary.is_some() => "limited",
-            Some(user) if tenants.contains(user) => "own buckets",
-            Some(_) => "as its user",
-            None => "all",
-        };
-        let view = key.boundary.as_deref().and_then(PastView::stored);
         rows.add([
             key.access_key_id.clone(),
             key.name.clone(),
             state_of(key),
             created,
-            view.map_or_else(|| rights.to_owned(), |view| format!("reads {view}")),
+            rights_of(key, &tenants),
             key.user.clone().unwrap_or_default(),
         ]);
     }
     out.lines(rows, || Value::Null)
+}
+
+/// What a key may do, in a few words.
+fn rights_of(key: &Key, unrestricted_tenants: &BTreeSet<String>) -> String {
+    if let Some(view) = key.boundary.as_deref().and_then(PastView::stored) {
+        return format!("reads {view}");
+    }
+    let rights = match (&key.policy, &key.user) {
+        (Some(policy), _) => {
+            let scope = serde_json::from_str(policy).ok().and_then(|it: Value| scope_of(&it));
+            scope.map_or_else(|| "by its own policy".to_owned(), |scope| scope.to_string())
+        }
+        (None, Some(user)) if unrestricted_tenants.contains(user) => "own buckets".to_owned(),
+        (None, Some(_)) => "as its user".to_owned(),
+        (None, None) => "all".to_owned(),
+    };
+    rights + key.boundary.as_ref().map_or("", |_| ", within a boundary")
 }
 
 /// The tenants among these keys' users that have full access to their own buckets. A failed lookup gives none.
@@ -298,13 +325,14 @@ fn state_of(key: &Key) -> String {
 
 async fn set_user(args: &KeyUserArgs, out: &mut Printer) -> Result<(), Failure> {
     let rest = args.rest.client()?;
+    let id = args.key.id(&rest).await?;
     let changed = match args.user.clone() {
-        Some(user) if !args.none => rest.set_key_user(&args.id, &KeyUser { user }).await?,
-        _ => rest.delete_key_user(&args.id).await?,
+        Some(user) if !args.none => rest.set_key_user(&id, &KeyUser { user }).await?,
+        _ => rest.delete_key_user(&id).await?,
     };
     print_warnings(&changed.key.warnings);
     let user = changed.key.user.as_deref().unwrap_or("no user");
-    out.line(format!("{} belongs to {user}", args.id), || changed.into_json())
+    out.line(format!("{id} belongs to {user}"), || changed.into_json())
 }
 
 fn print_state(id: &str, state: &str, out: &mut Printer) -> Result<(), Failure> {

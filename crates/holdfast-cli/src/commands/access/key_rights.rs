@@ -15,6 +15,8 @@ use holdfast_terminal::input::policy_file;
 use holdfast_terminal::print::{Printer, print_warnings};
 use serde_json::json;
 
+use crate::commands::access::key_name::KeyName;
+
 #[derive(ValueEnum, Clone, Copy, Debug)]
 pub enum RightArg {
     /// Get and list objects. Also called read-only
@@ -118,8 +120,8 @@ impl KeyLimitArgs {
 /// Show what a key may do. With flags, replace its policy
 #[derive(Args, Debug)]
 pub struct KeyRightsArgs {
-    /// Id of the access key
-    id: String,
+    /// Name or id of the access key
+    key: KeyName,
     #[command(flatten)]
     limits: KeyLimitArgs,
     /// Remove the key's policy, boundary and expiry, so that it has all rights in all buckets, or all rights of its user
@@ -131,16 +133,18 @@ pub struct KeyRightsArgs {
 
 /// Runs `holdfast key rights`, which shows a key's policy, or first replaces it.
 pub async fn run(args: &KeyRightsArgs, out: &mut Printer) -> Result<(), Failure> {
-    let (rest, id) = (args.rest.client()?, args.id.as_str());
-    let key = match args.limits.rights()? {
+    let (rest, rights) = (args.rest.client()?, args.limits.rights()?);
+    let id = args.key.id(&rest).await?;
+    let id = id.as_str();
+    let key = match rights {
         Some(rights) => rest.set_key_rights(id, &rights).await?.into_typed().key,
         None if args.all => rest.delete_key_policy(id).await?.into_typed().key,
         None => {
             let mut all = rest.keys().await?.into_typed().keys.into_iter();
             all.find(|key| key.access_key_id == id).ok_or_else(|| {
                 Failure::new(
-                    format!("no access key has the id {id}"),
-                    "find the id with `holdfast key list`",
+                    format!("no access key has the name or id {id}"),
+                    "find it with `holdfast key list`",
                 )
                 .exit(Exit::NotFound)
             })?

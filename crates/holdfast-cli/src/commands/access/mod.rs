@@ -3,6 +3,7 @@
 mod grants;
 pub mod group;
 pub mod key;
+pub mod key_name;
 mod key_rights;
 pub mod oidc;
 pub mod policy;

@@ -1,8 +1,12 @@
 //! `role`: sets, lists and deletes the roles that temporary keys get their rights from.
 
+use std::convert::Infallible;
+
 use clap::{ArgGroup, Subcommand};
 use holdfast_client::field;
+use holdfast_client::rest::RestClient;
 use holdfast_client::types::identity::RoleDefinition;
+use holdfast_s3::model::addresses::name_in_arn;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::policy_name;
@@ -10,6 +14,7 @@ use holdfast_terminal::input::duration;
 use holdfast_terminal::print::{Printer, print_warnings, short_date, table};
 use serde_json::{Value, json};
 
+use crate::commands::access::key_name::KeyName;
 use crate::commands::access::key_rights::KeyLimitArgs;
 use crate::commands::access::release;
 
@@ -19,8 +24,9 @@ pub enum RoleCommand {
     #[command(group(ArgGroup::new("allows").args(["rights", "policy", "attach"]).required(true).multiple(true)))]
     Set {
         /// Name of the role
+        #[arg(value_parser = role_name)]
         name: String,
-        /// Who may have it: key:ID, user:NAME, group:PROVIDER:GROUP or subject:PROVIDER:SUBJECT. Can be repeated
+        /// Who may have it: key:KEY, user:NAME, group:PROVIDER:GROUP or subject:PROVIDER:SUBJECT. Can be repeated
         #[arg(long, value_name = "WHO", required = true)]
         trust: Vec<String>,
         #[command(flatten)]
@@ -43,10 +49,25 @@ pub enum RoleCommand {
     /// Delete a role, and take it from all temporary keys
     Delete {
         /// Name of the role
+        #[arg(value_parser = role_name)]
         name: String,
         #[command(flatten)]
         rest: RestArgs,
     },
+}
+
+/// Reads the name of a role, or the ARN that `role set` prints. The server validates the name.
+fn role_name(text: &str) -> Result<String, Infallible> {
+    Ok(name_in_arn("role", text).unwrap_or(text).to_owned())
+}
+
+/// Rewrites a value of `--trust` that has the name of a key or the ARN of a user.
+async fn trusted_client(who: String, rest: &RestClient) -> Result<String, Failure> {
+    if let Some(Ok(key)) = who.strip_prefix("key:").map(str::parse::<KeyName>) {
+        return Ok(format!("key:{}", key.id(rest).await?));
+    }
+    let user = name_in_arn("user", who.strip_prefix("user:").unwrap_or(&who)).map(|name| format!("user:{name}"));
+    Ok(user.unwrap_or(who))
 }
 
 pub async fn run(command: RoleCommand, json: bool) -> Result<(), Failure> {
@@ -67,7 +88,9 @@ pub async fn run(command: RoleCommand, json: bool) -> Result<(), Failure> {
                 release::require_for("--attach", &rest).await?;
             }
             role.policies = Some(attach);
-            role.trusts = trust;
+            for who in trust {
+                role.trusts.push(trusted_client(who, &rest).await?);
+            }
             role.duration_s_max = max_duration;
             let answer = rest.define_role(&name, &role).await?;
             for role in field!(answer.roles).items() {

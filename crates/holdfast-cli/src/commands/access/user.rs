@@ -83,10 +83,11 @@ pub struct UserCreateArgs {
 
 /// Parses a user name. Rejects `.` and `..`, because the name goes into a URL, from which the client removes them.
 fn name_in_url(text: &str) -> Result<String, String> {
-    if matches!(text, "." | "..") {
+    let name = user_name(text)?;
+    if matches!(name.as_str(), "." | "..") {
         return Err("This command cannot take . or .. as the name of a user".to_owned());
     }
-    user_name(text)
+    Ok(name)
 }
 
 pub async fn run(command: UserCommand, json: bool) -> Result<(), Failure> {

@@ -7,12 +7,14 @@ use std::net::IpAddr;
 use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::types::identity::{ALLOWS, AccessExplanation, AccessQuestion, AccessStep, DENIES};
+use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::policy::{action_named, action_names, is_on_object};
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::print::{Printer, escape_control};
 
+use crate::commands::access::key_name::KeyName;
 use crate::commands::access::release::or_too_old;
 
 /// The key id by which `holdfast why` names a request without a signature. No real key may have this id.
@@ -24,16 +26,16 @@ const ACTION_CHARS_MAX: usize = 64;
 
 /// Explain why a request is allowed or refused, without making it
 ///
-/// For example: holdfast why KEY-ID GetObject hf://photos/cat.jpg. The exit code is 0 for both
+/// For example: holdfast why KEY GetObject hf://photos/cat.jpg. The exit code is 0 for both
 /// verdicts, and --json has the field allowed.
 #[derive(Args, Debug)]
 pub struct WhyArgs {
-    /// Id of the access key; or anonymous, for a request without a signature
-    #[arg(value_name = "KEY-ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    key_id: String,
+    /// Name or id of the access key; or anonymous, for a request without a signature
+    #[arg(value_name = "KEY")]
+    key: KeyName,
     /// An action of a policy, such as s3:GetObject, PutObject or ListBucket; or an operation, such as HeadObject
     action: String,
-    /// The object or the bucket. For a listing, the key is its prefix
+    /// The object or the bucket, as an address or an ARN. For a listing, the key is its prefix
     #[arg(value_name = "hf://BUCKET[/KEY]")]
     target: Option<HfUri>,
     /// The request names this version of the object
@@ -52,8 +54,10 @@ pub struct WhyArgs {
 pub async fn run(args: WhyArgs, json: bool) -> Result<(), Failure> {
     let action = action_in(&args.action)?;
     check_target(action, args.target.as_ref())?;
-    let mut question = AccessQuestion::default();
-    question.access_key_id = (args.key_id != ANONYMOUS).then(|| args.key_id.clone());
+    let (rest, mut question) = (args.rest.client()?, AccessQuestion::default());
+    if args.key.as_str() != ANONYMOUS {
+        question.access_key_id = Some(args.key.id(&rest).await?);
+    }
     question.action = format!("s3:{action}");
     question.bucket = args.target.as_ref().map(|uri| uri.bucket.clone());
     question.key = args
@@ -64,9 +68,9 @@ pub async fn run(args: WhyArgs, json: bool) -> Result<(), Failure> {
     question.version.clone_from(&args.version_id);
     question.address = args.from.map(|address| address.to_string());
     question.tls = args.tls;
-    let answer = args.rest.client()?.explain(&question).await.map_err(or_too_old)?;
+    let answer = rest.explain(&question).await.map_err(or_too_old)?;
     let target = args.target.map(|uri| format!(" on {uri}")).unwrap_or_default();
-    let request = format!("s3:{action}{target} by {}", args.key_id);
+    let request = format!("s3:{action}{target} by {}", args.key.as_str());
     let mut out = Printer::new(json);
     out.lines(in_words(&answer, &request), || answer.json().clone())?;
     out.finish()
@@ -86,6 +90,13 @@ fn action_in(text: &str) -> Result<&'static str, Failure> {
 }
 
 fn check_target(action: &str, target: Option<&HfUri>) -> Result<(), Failure> {
+    if let Some(uri) = target.filter(|uri| check_bucket_name(&uri.bucket).is_err()) {
+        let what = format!("no bucket can have the name {:.80}", uri.bucket);
+        return Err(Failure::usage(
+            what,
+            "write hf://BUCKET/KEY, or the ARN from the refusal",
+        ));
+    }
     if is_on_object(action) && target.is_none_or(|uri| uri.key.is_empty()) {
         let what = format!("{action} is an action on an object");
         return Err(Failure::usage(what, "name one as hf://BUCKET/KEY; it need not exist"));

@@ -4,11 +4,12 @@
 
 use holdfast_client::types::identity::SHARED;
 use holdfast_client::types::versions::{RetentionModeJson, VersioningState};
+use holdfast_s3::policy::ready_made::scope_of;
 use holdfast_terminal::wording::some_of;
 use serde_json::Value;
 
 use super::difference::{EntryAction, EntryDifference, allowed_buckets, is_public_acl, is_public_policy, statements};
-use super::short_forms::{may_allow_more, scope_of};
+use super::short_forms::may_allow_more;
 use super::tables::{
     AuditFields, BucketFields, ClusterFields, DEFAULT_COPIES, EntrySides, KeyFields, NO_ACLS, ProviderFields,
     RoleFields, Section, UserFields,

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use holdfast_remote::is_remote_name;
+use holdfast_s3::admin::slips::close_word;
 use holdfast_s3::model::names::{check_bucket_name, check_group_name, check_policy_name, check_user_name};
 use holdfast_s3::sts::is_name;
 use holdfast_terminal::input::flags::local_path;
@@ -14,7 +15,7 @@ use serde_json::{Value, json};
 use super::grammar::{FieldKind, FieldSpec};
 use super::short_forms::{self, both};
 use super::source::Source;
-use super::state::{Entries, Entry, Mistake, Sections, Wrong, close_word, null_limit, suggestion, wrong};
+use super::state::{Entries, Entry, Mistake, Sections, Wrong, null_limit, suggestion, wrong};
 use super::tables::Section;
 use super::values::{self, unusable};
 

@@ -7,12 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::versions::VersioningState;
 use holdfast_s3::model::acl::NamedGrants;
+use holdfast_s3::model::addresses::S3_ARN;
 use holdfast_s3::policy::built_in::built_in;
+use holdfast_s3::policy::ready_made::scope_of;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use serde_json::Value;
 
 use super::grammar::{FieldRule, FieldSpec};
-use super::short_forms::{ARN, scope_of, take};
+use super::short_forms::take;
 use super::state::{Entries, Entry, LiveState, Mistake, Sections, entries};
 use super::tables::{
     AuditFields, BucketFields, EntryFields, EntrySides, GroupFields, KeyFields, NO_ACLS, RoleFields, Section,
@@ -258,7 +260,7 @@ pub fn allowed_buckets(policy: &Value) -> Vec<String> {
     // A statement without `Resource` has `NotResource`, and counts as allowing all buckets.
     let resources = allowed.flat_map(|statement| list(&statement["Resource"]).unwrap_or_else(|_| vec!["*".to_owned()]));
     resources
-        .filter_map(|arn| Some(arn.trim_start_matches(ARN).split('/').next()?.to_owned()))
+        .filter_map(|arn| Some(arn.trim_start_matches(S3_ARN).split('/').next()?.to_owned()))
         .collect()
 }
 

@@ -10,6 +10,7 @@ use futures_util::{StreamExt, stream};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::access::KeyCreated;
 use holdfast_client::types::zones::ChangeWithZones;
+use holdfast_s3::admin::slips::is_slip;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::{Printer, escape_control, note};
 use holdfast_terminal::wording::grouped;
@@ -185,7 +186,8 @@ impl Execution<'_> {
                 progress.key_ids.insert(id, created.key.access_key_id);
             }
             for warning in outcome.warnings {
-                if progress.warned.insert(warning.clone()) {
+                // The preview has shown the slips. The server would also miss a bucket that a later step creates.
+                if !is_slip(&warning) && progress.warned.insert(warning.clone()) {
                     note(format_args!("warning: {}: {warning}", entry.title()));
                 }
             }

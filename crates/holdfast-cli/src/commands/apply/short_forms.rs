@@ -7,24 +7,17 @@ use holdfast_s3::configuration::logging::LOGGING;
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::encoding::written_time::WrittenTime;
+use holdfast_s3::model::addresses::{S3_ARN, bucket_in};
 use holdfast_s3::policy::past_view::{self, PastView};
-use holdfast_s3::policy::ready_made::{KeyRight, KeyScope, public_read};
+use holdfast_s3::policy::ready_made::{KeyRight, KeyScope, RIGHTS, public_read, scope_of};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::grammar::FieldSpec;
-use super::state::{Wrong, strings, wrong};
+use super::state::{Wrong, wrong};
 use super::tables::Section;
 use super::values::{self, TIME_FORM, configuration, is_off, refused, unusable};
 use crate::commands::buckets::rule_templates::{abort_uploads_rule, event_rule, expiry_rule, replication_rule};
-
-const RIGHTS: [(&str, KeyRight); 4] = [
-    ("read", KeyRight::Read),
-    ("write", KeyRight::Write),
-    ("admin", KeyRight::Admin),
-    ("replicate", KeyRight::Replicate),
-];
-pub const ARN: &str = "arn:aws:s3:::";
 
 /// The fields for the lifecycle rules of `bucket set`. The field `lifecycle` has all other rules.
 const DAY_FIELDS: [&str; 3] = ["expire", "keep_versions", "abort_uploads"];
@@ -130,7 +123,7 @@ fn past_boundary(given: &Value) -> Result<Value, Wrong> {
     let (true, Some(bucket), Some(at)) = (is_table, given["bucket"].as_str(), given["at"].as_str()) else {
         return Err(unusable(given, FORM));
     };
-    let view = PastView::new(bucket, given["prefix"].as_str().unwrap_or_default(), at);
+    let view = PastView::new(bucket_in(bucket), given["prefix"].as_str().unwrap_or_default(), at);
     view.map(|view| view.document()).or_else(|why| wrong(why, FORM))
 }
 
@@ -288,7 +281,7 @@ pub fn written(section: Section, name: &str, field: &FieldSpec, value: &Value) -
             vec![vec![("past", given.collect())]]
         }
         (Section::Buckets, "policy") => {
-            let prefix = after(&value["Statement"][0]["Resource"], &format!("{ARN}{name}/"));
+            let prefix = after(&value["Statement"][0]["Resource"], &format!("{S3_ARN}{name}/"));
             let given = [json!(true), json!(prefix.trim_end_matches('*'))];
             given.map(|given| vec![("public", given)]).into()
         }
@@ -302,7 +295,7 @@ pub fn written(section: Section, name: &str, field: &FieldSpec, value: &Value) -
             vec![vec![("log_to", json!(target.join("/")))]]
         }
         (_, "replication") => {
-            let bucket = after(&value["Rules"][0]["Destination"]["Bucket"], ARN);
+            let bucket = after(&value["Rules"][0]["Destination"]["Bucket"], S3_ARN);
             let remote = value["Role"].as_str().unwrap_or_default();
             vec![vec![("replicate_to", json!(format!("{remote}/{bucket}")))]]
         }
@@ -324,28 +317,6 @@ fn written_scope(scope: KeyScope) -> Vec<(&'static str, Value)> {
     fields.extend((!scope.prefix.is_empty()).then(|| ("prefix", json!(scope.prefix))));
     fields.extend(until.map(|until| ("until", json!(until.to_string()))));
     fields
-}
-
-/// The `rights` and limits that expand to exactly this policy, if there are any. The limits are read from where a
-/// ready-made policy has them, and then tried with each set of rights.
-pub fn scope_of(policy: &Value) -> Option<KeyScope> {
-    let last = policy["Statement"].as_array()?.last()?;
-    let resources = |at: usize| strings(&policy["Statement"][at]["Resource"]).into_iter();
-    let buckets = resources(0).map(|arn| arn.replacen(ARN, "", 1));
-    let prefix = |arn: String| Some(arn.split_once('/')?.1.strip_suffix('*')?.to_owned());
-    let mut scope = KeyScope {
-        rights: Vec::new(),
-        buckets: buckets.filter(|name| !name.contains(['*', '/'])).collect(),
-        prefix: resources(1).next().and_then(prefix).unwrap_or_default(),
-        until_s: unix_second(&last["Condition"]["DateGreaterThanEquals"]["aws:CurrentTime"]),
-    };
-    let is_same = |text: String| serde_json::from_str(&text).is_ok_and(|made: Value| made == *policy);
-    let is_found = (1..1 << RIGHTS.len()).any(|chosen: usize| {
-        let rights = RIGHTS.iter().enumerate().filter(|(bit, _)| chosen >> bit & 1 == 1);
-        scope.rights = rights.map(|(_, (_, right))| *right).collect();
-        scope.policy().is_ok_and(is_same)
-    });
-    is_found.then_some(scope)
 }
 
 /// Whether a new policy may allow more than the old one. Only short forms can be proved narrower. Null is no limit.

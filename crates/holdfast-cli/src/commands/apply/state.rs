@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_s3::admin::slips::close_word;
 use holdfast_text::escape::escape_control_in_json;
 use serde_json::Value;
 
@@ -137,14 +138,6 @@ pub fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> S
         None if known.is_empty() => "leave it out".to_owned(),
         None => format!("choose from {}", known[..known.len().min(LISTED_MAX)].join(", ")),
     }
-}
-
-/// The known word of which `word` is probably a misspelling.
-pub fn close_word<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let word: String = word.to_lowercase().chars().take(200).collect();
-    let distance = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &word);
-    let (distance, nearest) = known.into_iter().map(|known| (distance(known), known)).min()?;
-    (distance <= word.len().div_ceil(3)).then_some(nearest)
 }
 
 /// The strings of a list. Null is an empty list.

@@ -4,11 +4,12 @@ mod search;
 
 use clap::{Args, Subcommand};
 use holdfast_client::types::audit::{AuditOptions, AuditStatus};
+use holdfast_s3::admin::slips::prefix_warning;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::input::duration;
-use holdfast_terminal::print::{Printer, short_date};
+use holdfast_terminal::print::{Printer, print_warnings, short_date};
 use holdfast_terminal::wording::amount;
 use search::AuditSearchArgs;
 
@@ -80,6 +81,7 @@ pub async fn run(args: AuditArgs, json: bool) -> Result<(), Failure> {
             no_reads,
             rest,
         }) => {
+            print_warnings(prefix.as_deref().and_then(prefix_warning).as_slice());
             let options = AuditOptions {
                 bucket,
                 prefix,

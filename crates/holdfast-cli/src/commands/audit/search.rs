@@ -3,11 +3,14 @@
 use clap::Args;
 use holdfast_client::types::audit::{AuditRecordJson, AuditSearch};
 use holdfast_client::{HfUri, field};
+use holdfast_s3::model::addresses::path_in;
 use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::moment::{self, Moment};
 use holdfast_terminal::print::{Printer, note, short_date};
 use holdfast_terminal::progress::Spinner;
+
+use crate::commands::access::key_name::KeyName;
 
 const PAGE_RECORDS_MAX: u64 = 1_000;
 
@@ -45,7 +48,7 @@ pub struct AuditSearchArgs {
 
 /// Parses the target of an audit search. Rejects a bare word, or `audit off` would search a bucket and seem to work.
 fn place(text: &str) -> Result<HfUri, String> {
-    if !text.contains('/') {
+    if !text.contains('/') && path_in(text).is_none() {
         return Err("write a bucket as hf://NAME; the commands are enable, disable and status".to_owned());
     }
     text.parse::<HfUri>().map_err(|error| error.to_string())
@@ -73,6 +76,7 @@ pub async fn run(args: AuditSearchArgs, json: bool) -> Result<(), Failure> {
     let limit = if args.all { u64::MAX } else { args.limit };
     let (mut out, spinner) = (Printer::new(json), Spinner::new(json));
     let (mut count, mut has_gaps) = (0, false);
+    let mut key_name = (search.who.as_deref()).and_then(|who| who.parse::<KeyName>().ok());
     let is_enabled = loop {
         search.limit = Some((limit - count).min(PAGE_RECORDS_MAX) as u32);
         let page = rest.search_audit(&search).await?;
@@ -87,7 +91,14 @@ pub async fn run(args: AuditSearchArgs, json: bool) -> Result<(), Failure> {
         search.until.clone_from(&page.next);
         match &page.next {
             Some(next) if count < limit => spinner.show(&format!("searched back to {} UTC", short_date(next))),
-            _ => break page.enabled,
+            // Records have the id of a key. Its name is tried last, because a user or role may have the same one.
+            _ => match key_name.take().filter(|_| count == 0) {
+                Some(name) => match Some(name.id(&rest).await?) {
+                    id if id == search.who => break page.enabled,
+                    id => (search.who, search.until) = (id, args.until.map(Moment::rfc_3339)),
+                },
+                None => break page.enabled,
+            },
         }
     };
     drop(spinner);

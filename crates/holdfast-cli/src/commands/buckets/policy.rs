@@ -18,8 +18,8 @@ use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::bucket_name;
 use holdfast_terminal::input::policy_file::{self, indented};
-use holdfast_terminal::print::{Printer, print_warnings};
-use serde_json::json;
+use holdfast_terminal::print::{Printer, note, print_warnings};
+use serde_json::{Map, Value, json};
 
 use crate::commands::buckets::ownership::warn_of_acls;
 
@@ -32,7 +32,7 @@ pub struct BucketPolicyArgs {
     /// Replace the policy by the JSON in this file; - for standard input
     #[arg(long, value_name = "FILE", group = "change")]
     set: Option<PathBuf>,
-    /// Let anybody read the objects without a key, but not list them
+    /// Let anybody read the objects without a key, but not list them. It adds to the present policy
     #[arg(long, group = "change")]
     public: bool,
     /// With --public: only objects whose keys begin with this text, for example web/
@@ -64,7 +64,7 @@ pub async fn run(args: BucketPolicyArgs, json: bool) -> Result<(), Failure> {
         } else {
             "read what this policy allows to \"*\""
         };
-        set(&rest, name, args.yes, &policy, opened).await?
+        set(&rest, name, args.yes, &policy, opened, false).await?
     } else if args.public {
         make_public(&rest, name, args.prefix.as_deref().unwrap_or_default(), args.yes).await?
     } else if args.remove {
@@ -97,23 +97,37 @@ pub async fn make_public(
     prefix: &str,
     yes: bool,
 ) -> Result<RestAnswer<BucketPolicyJson>, Failure> {
-    let policy = public_read(name, prefix).map_err(|error| Failure::usage(error.message, "correct --prefix"))?;
-    let before = rest.bucket_policy(name).await?;
-    // `--public` never replaces a different bucket policy, even with --yes, because that may hold a `Deny`.
-    if before
-        .policy
-        .as_deref()
-        .is_some_and(|before| indented(before) != indented(&policy))
-    {
-        return Err(Failure::new(
-            format!("hf://{name} has another policy, which --public would replace"),
-            format!(
-                "save it with `holdfast bucket policy {name} > FILE`, add a statement and give that command --set FILE; or --remove"
-            ),
-        ));
-    }
+    let public = public_read(name, prefix).map_err(|error| Failure::usage(error.message, "correct --prefix"))?;
+    let before = rest.bucket_policy(name).await?.into_typed().policy;
+    let policy = match &before {
+        Some(before) => with_statement(before, &public).ok_or_else(|| {
+            let advice = format!("replace it with `holdfast bucket policy {name} --set FILE`");
+            Failure::new(format!("the policy of hf://{name} cannot be read"), advice)
+        })?,
+        None => public,
+    };
     let opened = format!("read all present and future objects that begin with hf://{name}/{prefix}");
-    set(rest, name, yes, &policy, &opened).await
+    set(rest, name, yes, &policy, &opened, before.is_some()).await
+}
+
+/// Adds the statement of the policy `added` to `policy`, unless it is there. All others stay, for one may be a `Deny`.
+fn with_statement(policy: &str, added: &str) -> Option<String> {
+    let mut policy: Map<String, Value> = serde_json::from_str(policy).ok()?;
+    let added: Value = serde_json::from_str(added).ok()?;
+    let mut statements = match policy.remove("Statement")? {
+        Value::Array(statements) => statements,
+        only => vec![only],
+    };
+    if statements.iter().any(|statement| statement["Effect"] == "Deny") {
+        note(
+            "note: the policy keeps its Deny, which still refuses what it covers; `holdfast why anonymous` tests that",
+        );
+    }
+    if !statements.contains(&added["Statement"][0]) {
+        statements.push(added["Statement"][0].clone());
+    }
+    policy.insert("Statement".to_owned(), statements.into());
+    Some(Value::Object(policy).to_string())
 }
 
 /// Sets the policy, and asks first if it is public. `opened` says what anonymous clients could then do.
@@ -123,19 +137,28 @@ async fn set(
     yes: bool,
     policy: &str,
     opened: &str,
+    keeps_unsigned_writes: bool,
 ) -> Result<RestAnswer<BucketPolicyJson>, Failure> {
     let mut new = NewBucketPolicy {
         policy: Some(policy.to_owned()),
         public_prefix: None,
         confirm_public: yes,
     };
-    let mut outcome = rest.set_bucket_policy(name, &new).await;
+    // An added statement only lets people read, so the other ones must not turn unsigned writes on or off.
+    let send = async |new: &NewBucketPolicy| {
+        if keeps_unsigned_writes {
+            rest.set_only_bucket_policy(name, Some(new)).await
+        } else {
+            rest.set_bucket_policy(name, new).await
+        }
+    };
+    let mut outcome = send(&new).await;
     if outcome.as_ref().is_err_and(|error| error.has_code("would_be_public")) {
         confirm_public(&format!(
             "this makes hf://{name} public: anybody who reaches the cluster needs no key to {opened}"
         ))?;
         new.confirm_public = true;
-        outcome = rest.set_bucket_policy(name, &new).await;
+        outcome = send(&new).await;
     }
     Ok(outcome?)
 }

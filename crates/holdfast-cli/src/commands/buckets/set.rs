@@ -14,6 +14,7 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::types::buckets::{NewConfiguration, OwnershipChange};
 use holdfast_client::types::versions::{VersioningJson, VersioningState, VersioningUpdate};
 use holdfast_client::{ErrorKind, field};
+use holdfast_s3::admin::slips::prefix_warning;
 use holdfast_s3::configuration::compatibility::{COMPATIBILITY, DROP_LEADING_SLASHES};
 use holdfast_s3::configuration::encryption::ENCRYPTION;
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions};
@@ -162,6 +163,7 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
             "add one of them, such as --expire off, or leave it out",
         ));
     }
+    print_warnings(prefix_warning(&args.prefix).as_slice());
     match args.erasure.clone() {
         Some(code) => convert(args, code, json).await,
         None => configure(args, json).await,

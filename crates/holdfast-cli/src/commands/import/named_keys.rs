@@ -5,6 +5,7 @@ use std::path::Path;
 
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::imports::ImportKeys;
+use holdfast_s3::model::addresses::path_in;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
 use holdfast_terminal::print::{escape_control, note};
 use holdfast_terminal::wording::amount;
@@ -23,10 +24,7 @@ impl NamedKeys {
     pub fn parse<'a>(names: impl Iterator<Item = &'a str>, buckets: &[String], origin: &str) -> Result<Self, Failure> {
         let mut keys = Self::default();
         for name in names.filter(|name| !name.trim().is_empty()) {
-            let path = name
-                .strip_prefix("hf://")
-                .or(name.strip_prefix("s3://"))
-                .unwrap_or(name);
+            let path = path_in(name).unwrap_or(name);
             let Some((bucket, key)) = path.split_once('/').filter(|(_, key)| !key.is_empty()) else {
                 return Err(Failure::usage(
                     format!("{origin}: `{name:.200}` names no key"),

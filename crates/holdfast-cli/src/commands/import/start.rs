@@ -9,6 +9,7 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::s3::S3Client;
 use holdfast_client::types::imports::{ImportStage, ImportStatus};
 use holdfast_client::types::remotes::RemoteDefinition;
+use holdfast_s3::model::addresses::bucket_in;
 use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::connection::{RestArgs, RestEndpointArgs, S3Args};
 use holdfast_terminal::failure::{Changes, Failure};
@@ -33,7 +34,7 @@ const BUCKETS_READ_AT_ONCE: usize = 8;
 
 /// Parses a source bucket's name. Accepts any, so that the preview can say which ones Holdfast refuses.
 pub(super) fn source_bucket(text: &str) -> Result<String, std::convert::Infallible> {
-    Ok(text.trim_end_matches('/').to_owned())
+    Ok(bucket_in(text).to_owned())
 }
 
 /// Checks that `--as` renames a single bucket.

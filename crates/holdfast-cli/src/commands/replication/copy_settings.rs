@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::status::not_replicated;
 use super::target::{at_site, other_site, rules_of};
+use crate::commands::access::key_name::KeyName;
 
 /// Give a replica the settings of its origin, and chosen access keys. It previews, and asks
 ///
@@ -36,9 +37,9 @@ pub struct CopySettingsArgs {
     /// Trusted certificates of that cluster, in PEM, if they differ from those of this one
     #[arg(long, value_name = "FILE")]
     to_ca_bundle: Option<PathBuf>,
-    /// Also copy the access key with this id. Repeat it for more keys
-    #[arg(long = "key", value_name = "ID")]
-    keys: Vec<String>,
+    /// Also copy the access key with this name or id. Repeat it for more keys
+    #[arg(long = "key", value_name = "KEY")]
+    keys: Vec<KeyName>,
     /// Also replace limits that were set at the replica, and accept its users of the same name
     #[arg(long)]
     overwrite: bool,
@@ -62,10 +63,14 @@ pub async fn run(args: &CopySettingsArgs, json: bool) -> Result<(), Failure> {
         return Err(Failure::new(gap.clone(), "check `holdfast cluster status`").exit(Exit::Unavailable));
     }
     let bucket = settings.buckets.into_iter().find(|bucket| bucket.name == args.bucket);
+    let mut ids = Vec::new();
+    for key in &args.keys {
+        ids.push(key.id(&origin).await?);
+    }
     let mut request = CopySettings {
         origin_id: end.id,
         definition: bucket.ok_or_else(|| not_replicated(&args.bucket))?.definition,
-        keys: chosen_keys(&settings.access, &args.keys)?,
+        keys: chosen_keys(&settings.access, &ids)?,
         dry_run: true,
     };
     let send = async |request: &CopySettings| match replica.copy_replica_settings(&rules.target_bucket, request).await {
@@ -112,7 +117,7 @@ pub async fn run(args: &CopySettingsArgs, json: bool) -> Result<(), Failure> {
 fn chosen_keys(access: &Value, ids: &[String]) -> Result<Value, Failure> {
     let mut keys = access["keys"].as_object().cloned().unwrap_or_default();
     if let Some(id) = ids.iter().find(|id| !keys.contains_key(*id)) {
-        let advice = "take an id from `holdfast key list`; the root key cannot be copied";
+        let advice = "take a name or an id from `holdfast key list`; the root key cannot be copied";
         return Err(Failure::new(format!("there is no access key {id}"), advice).exit(Exit::NotFound));
     }
     keys.retain(|id, key| key.is_null() || ids.contains(id));

@@ -20,6 +20,7 @@ use holdfast_terminal::print::{Printer, note, short_date, table};
 use holdfast_terminal::random_text::random_text;
 use serde_json::{Value, json};
 
+use crate::commands::access::key_name::KeyName;
 use crate::commands::secrets::master_key::MASTER_KEY;
 
 /// The length of a root secret or admin token that the command generates: 160 bits, in hex.
@@ -37,7 +38,7 @@ pub enum SecretCommand {
     },
     /// Replace a secret, and print the new value. The old one stops working
     Replace {
-        /// A name from `holdfast secret list`, or the id of an access key
+        /// A name from `holdfast secret list`, or the name or id of an access key
         name: String,
         /// File with the new value [default: a random one]
         #[arg(long = "from-file", value_name = "FILE", value_parser = secret_file::read_argument)]
@@ -125,6 +126,7 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
             if name == MASTER_KEY {
                 master_key::replace(&rest.client()?, &new, to_file, &mut out).await?;
             } else {
+                let name = secret_or_key_id(name, &rest.client()?).await?;
                 replace(&rest, &name, new, &mut out).await?;
             }
         }
@@ -135,6 +137,15 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
         }
     }
     out.finish()
+}
+
+/// Turns the name of an access key into its id. A secret of the cluster goes before a key of the same name.
+async fn secret_or_key_id(name: String, rest: &RestClient) -> Result<String, Failure> {
+    let is_secret = [ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY].contains(&name.as_str());
+    match name.parse::<KeyName>() {
+        Ok(key) if !is_secret => key.id(rest).await,
+        _ => Ok(name),
+    }
 }
 
 async fn replace(args: &RestArgs, name: &str, mut new: NewSecret, out: &mut Printer) -> Result<(), Failure> {

@@ -6,6 +6,7 @@
 
 mod buckets;
 mod identities;
+mod slips;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +24,7 @@ use serde_json::{Value, json};
 
 use super::difference::{EntryAction, EntryDifference, afterwards};
 use super::grammar::{FieldKind, FieldRule};
-use super::short_forms::{limits_of, scope_of, sees_past};
+use super::short_forms::{limits_of, sees_past};
 use super::state::{Entry, LiveState, Mistake, Sections, entries, null_limit, suggestion};
 use super::tables::{
     AuditFields, BucketFields, ClusterFields, EntrySides, KeyFields, RoleFields, SecretField, Section, TableFields,
@@ -96,28 +97,19 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
     mistakes
 }
 
-/// Warns of rights that name an unknown bucket. They are no mistake, because the bucket may be created later.
+/// Warns of slips, such as rights that name an unknown bucket. They are no mistakes, because it may be created later.
 /// Also warns of new buckets that do not suit a witness.
 pub fn warnings(all: &[EntryDifference], live: &LiveState) -> Vec<String> {
-    let known = names_afterwards(all, live)
-        .remove(&Section::Buckets)
-        .unwrap_or_default();
+    let names = names_afterwards(all, live);
     let mut warnings = Vec::new();
     for entry in all {
         if live.has_witness && entry.action == EntryAction::Create {
             let warning = BucketFields::of(&entry.new).and_then(buckets::warning_beside_witness);
             warnings.extend(warning.map(|warning| format!("{}: {warning}", entry.title())));
         }
-        let buckets = (entry.changed_policy().and_then(scope_of)).map_or(Vec::new(), |scope| scope.buckets);
-        for name in buckets.iter().filter(|name| !known.contains(*name)) {
-            let nearest =
-                (warnings.len() < SUGGESTIONS_MAX).then(|| suggestion(name, known.iter().map(String::as_str)));
-            let advice = nearest.filter(|nearest| nearest.ends_with('?'));
-            let advice = advice.as_deref().unwrap_or("check its name, or declare it");
-            warnings.push(format!(
-                "{}: the bucket {name} neither exists nor is declared; {advice}",
-                entry.title()
-            ));
+        if matches!(entry.action, EntryAction::Create | EntryAction::Change) {
+            let found = slips::of_entry(entry, &names, warnings.len() < SUGGESTIONS_MAX);
+            warnings.extend(found.iter().map(|slip| format!("{}: {slip}", entry.title())));
         }
     }
     warnings
