@@ -101,7 +101,7 @@ def test_what_holdfast_prints_is_taken_as_input(site, run):
     key = site.rest("POST", "/v1/keys", {"rights": ["read"], "buckets": ["hf://photos"]})
     with pytest.raises(ClientError) as refused:
         client_of(site, key).put_object(Bucket="photos", Key="web/a", Body=b"")
-    [arn] = re.findall(r"arn:\S+", str(refused.value))
+    [arn] = re.findall(r"arn:\S+\w", str(refused.value))
     why = f"why {key['access_key_id']} GetObject"
     for place in (arn, "s3://photos/web/a", "hf://photos/web/a"):
         assert "ALLOWED" in run(f"{why} {place}").stdout
@@ -132,7 +132,9 @@ def test_the_list_of_commands_with_a_prefix_is_complete():
     assert commands - {"rm"} == set(PREFIX_COMMANDS)
 
 
-@pytest.mark.parametrize("prefix", ["web/*", *(pytest.param(prefix, marks=pytest.mark.soak) for prefix in list(ODD_PREFIXES)[1:])])
+@pytest.mark.parametrize(
+    "prefix", [pytest.param(prefix, id=why, marks=[] if "*" in prefix else [pytest.mark.soak]) for prefix, why in ODD_PREFIXES.items()]
+)
 def test_every_prefix_is_checked_alike(site, run, prefix):
     """`--public --prefix 'web/*'` said that the bucket was public, but the star was literal. `--prefix old` also opened old-secret/."""
     versioned_bucket(site)
