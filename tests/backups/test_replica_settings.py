@@ -62,7 +62,7 @@ def test_copied_keys_work_only_in_their_replicas_and_replace_no_other_key(site: 
     assert copy(site, second, *both, "--dry-run") == copy(site, second, *both) == ["add key app", "add key bounded"]
     assert copy(site, second, *both) == []
     site.rest("POST", "/v1/keys", {"name": "by its name", "access_key_id": "named"})
-    assert copy(site, second, "--key", "by its name", "--dry-run") == ["add key named"]
+    assert copy(site, second, *both, "--key", "by its name", "--dry-run") == ["add key named"]
     assert read(app, "photos", "cat") == read(bounded, "photos", "cat")
     assert [one["Name"] for one in app.list_buckets()["Buckets"]] == ["photos"]
     for s3, bucket, key in ((app, "private", "cat"), (app, "videos", "cat"), (bounded, "private", "cat"), (bounded, "photos", "dog")):

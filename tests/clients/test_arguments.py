@@ -69,6 +69,7 @@ def test_a_name_never_selects_the_wrong_key(site, run):
     twins, nameless = [new_key(site, "twin") for _ in range(2)], new_key(site, "")
     refused = run("key delete twin", check=False)
     assert refused.returncode == 2 and all(twin in refused.stderr for twin in twins)
+    assert run("audit --who twin").stdout == ""
     assert site.holdfast("key", "delete", "", check=False).returncode == 2
     namesake = new_key(site, "chosen-id")
     new_key(site, "other", access_key_id="chosen-id", secret_access_key="a long enough secret")

@@ -117,7 +117,8 @@ def test_a_command_says_if_it_does_something_else_than_it_seems(site, ada):
     assert "limits nothing" in site.holdfast("user", "set", "ada", "--quota", "1GB").stderr
     assert "limits nothing" not in site.holdfast("user", "set", "adaa", "--quota", "1GB").stderr
     assert "only roles replicate" in site.holdfast("policy", "set", "fill", "--rights", "replicate").stderr
-    assert "the name of a key or of its user" in site.holdfast("why", "ada", "GetObject", "hf://photos/a").stdout
+    assert "2 keys have the name ada" in site.holdfast("why", "ada", "GetObject", "hf://photos/a", check=False).stderr
+    assert "the name of a user does not work" in site.holdfast("why", "nobody", "GetObject", "hf://photos/a").stdout
     for line, advice in [("user create ..", "cannot take . or .."), ("key create app --policy editors", "through its --user")]:
         done = site.holdfast(*line.split(), check=False)
         assert done.returncode == USAGE and advice in done.stderr, line

@@ -93,8 +93,8 @@ pub async fn run(args: AuditSearchArgs, json: bool) -> Result<(), Failure> {
             Some(next) if count < limit => spinner.show(&format!("searched back to {} UTC", short_date(next))),
             // Records have the id of a key. Its name is tried last, because a user or role may have the same one.
             _ => match key_name.take().filter(|_| count == 0) {
-                Some(name) => match Some(name.id(&rest).await?) {
-                    id if id == search.who => break page.enabled,
+                Some(name) => match name.id(&rest).await.ok() {
+                    id if id.is_none() || id == search.who => break page.enabled,
                     id => (search.who, search.until) = (id, args.until.map(Moment::rfc_3339)),
                 },
                 None => break page.enabled,
