@@ -141,7 +141,15 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
 
 /// Turns the name of an access key into its id. A secret of the cluster goes before a key of the same name.
 async fn secret_or_key_id(name: String, rest: &RestClient) -> Result<String, Failure> {
-    let is_secret = [ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY].contains(&name.as_str());
+    let is_secret = [
+        ADMIN_TOKEN,
+        CERTIFICATES,
+        CLUSTER_SECRET,
+        GATEWAY_TOKEN,
+        JOIN_SECRET,
+        ROOT_KEY,
+    ]
+    .contains(&name.as_str());
     match name.parse::<KeyName>() {
         Ok(key) if !is_secret => key.id(rest).await,
         _ => Ok(name),
