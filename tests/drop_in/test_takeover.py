@@ -85,6 +85,42 @@ def test_a_minio_that_no_process_reveals_is_noticed_before_and_after_the_import(
 
 
 @soak
+def test_mc_shows_and_removes_the_anonymous_access_of_an_imported_volume(host):
+    """The import added a condition to each statement. `mc anonymous get` then said `custom`, and `set none` left the bucket public."""
+    modes = {"shelf": "download", "inbox": "upload", "board": "public", "mixed/open": "download"}
+    buckets = [path.partition("/")[0] for path in modes]
+
+    def shown(store):
+        access = [json.loads(store.mc("--json", "anonymous", "get", f"old/{path}"))["permission"] for path in modes]
+        return access, [json.loads(store.s3().get_bucket_policy(Bucket=bucket)["Policy"]) for bucket in buckets]
+
+    with stores.minio(host.directory.parent / "minio", secret_key=PASSWORD) as minio:
+        for bucket, (path, mode) in zip(buckets, modes.items(), strict=True):
+            minio.s3().create_bucket(Bucket=bucket)
+            minio.s3().put_object(Bucket=bucket, Key="open/a")
+            minio.mc("anonymous", "set", mode, f"old/{path}")
+        before = shown(minio)
+    (minio.directory / "drive").rename(host.directory / "data")
+    stores.backdate(host.directory / "data")
+    with host.serving(SERVER, IMPORTING | {"MINIO_ROOT_USER": "admin"}, ("admin", PASSWORD)) as store:
+        until(lambda: "is complete" in host.log.read_text(), 120)
+        here = stores.Minio(store.url, "admin", PASSWORD, minio.programs, host.directory)
+        after = shown(here)
+        assert after[0] == before[0] == list(modes.values())
+        assert [list(map(as_sets, one["Statement"])) for one in after[1]] == [list(map(as_sets, one["Statement"])) for one in before[1]]
+        assert [fetch("GET", f"{store.url}/{bucket}/open/a").status for bucket in buckets] == [200, 403, 200, 200]
+        for path in modes:
+            here.mc("anonymous", "set", "none", f"old/{path}")
+        assert [fetch("GET", f"{store.url}/{bucket}/open/a").status for bucket in buckets] == [403] * 4
+        assert fetch("PUT", f"{store.url}/inbox/new", b"x").status == 403
+
+
+def as_sets(statement):
+    """MinIO prints each list of a policy in random order."""
+    return {name: set(value) if isinstance(value, list) else value for name, value in statement.items()}
+
+
+@soak
 def test_a_word_accepts_a_stored_setting_and_no_key_gains_rights(host):
     """The stored `root_access=off` was ignored, so the root's service accounts worked again."""
     with stores.minio(host.directory.parent / "minio", secret_key=PASSWORD) as minio:

@@ -130,6 +130,82 @@ def test_a_denial_by_the_tags_of_users_is_refused_everywhere(site, iam):
     assert "policy_unenforced" not in site.findings()
 
 
+def test_a_denial_of_kms_is_reported_wherever_it_is_stored(site, iam):
+    """IAM took a Deny of kms:Decrypt, and the user read objects with SSE-KMS. Neither the status nor `user show` said so."""
+    key, no_kms = add_holders(site, "ann"), text(statement("Deny", "kms:Decrypt"))
+    iam.put_user_policy(UserName="ann", PolicyName="stop", PolicyDocument=no_kms)
+    assert iam.get_user_policy(UserName="ann", PolicyName="stop")["PolicyDocument"] == json.loads(no_kms)
+    assert "the inline policy stop: in statement 1, a Deny of kms:Decrypt stops nothing" in site.holdfast("user", "show", "ann").stderr
+    with pytest.raises(ClientError, match="MalformedPolicy.*kms:Decrypt stops nothing"):
+        temporary_key(site.cluster.s3_endpoints[0], key, Policy=no_kms)
+    for method, path, body in ways_to_set(site, "ann", no_kms):
+        site.rest(method, f"/v1/{path}", body)
+    assert "kms:Decrypt stops nothing" in site.holdfast("group", "show", "ann").stderr
+
+    def unenforced():
+        return site.findings().get("policy_unenforced", {}).get("message", "")
+
+    until(lambda: "the policy ann, the group ann, the user ann, the role ann, the key ann-key" in unenforced())
+
+    def by_arn(arn):
+        return statement("Deny", "s3:*", Condition={"ArnLike": {"aws:PrincipalArn": arn}})
+
+    a_key = "arn:aws:kms:us-east-1:000000000000:key/payroll"
+    harmless = [
+        statement("Allow", "kms:Decrypt"),
+        statement("Deny", "kms:ScheduleKeyDeletion"),
+        statement("Deny", ["s3:*", "kms:*"]),
+        statement("Deny", "kms:*", Condition={"StringNotEquals": {"kms:ViaService": "s3.us-east-1.amazonaws.com"}}),
+        by_arn("arn:aws:iam::*:user/contractors/*"),
+        by_arn("arn:aws:iam::*:role/job-*"),
+    ]
+    void = [
+        statement("Deny", "KMS:De*", a_key),
+        statement("Deny", "kms:GenerateDataKey*"),
+        statement("Deny", "*", a_key),
+        statement("Deny", "s3:GetObjectAttributes"),
+        by_arn("arn:aws:iam::*:role/team/*"),
+        by_arn("arn:aws:iam::000000000000:group/staff"),
+        by_arn("arn:*:iam::000000000000:user/b*"),
+    ]
+    for kind, statements in (("harmless", harmless), ("void", void)):
+        for number, one in enumerate(statements):
+            iam.create_policy(PolicyName=f"{kind}{number}", PolicyDocument=text(one))
+    until(lambda: f"policy void{len(void) - 1}" in unenforced())
+    assert unenforced().startswith(f"{5 + len(void)} stored") and "harmless" not in unenforced()
+
+
+def test_a_denial_for_a_path_binds_its_users(site, iam):
+    """IAM took the path and the Deny for `user/contractors/*`, and the user read on."""
+    keys = {}
+    for name, path in (("ann", "/contractors/east/"), ("bob", "/staff/"), ("eve", "/")):
+        iam.create_user(UserName=name, Path=path)
+        iam.attach_user_policy(UserName=name, PolicyArn="arn:aws:iam::aws:policy/AmazonS3FullAccess")
+        keys[name] = site.rest("POST", "/v1/keys", {"user": name})
+    session = temporary_key(site.cluster.s3_endpoints[0], keys["ann"])
+    for operator, arn in (
+        ("StringLike", "*/contractors/*"),
+        ("ArnLike", "arn:aws:iam::*:user/contr*"),
+        ("StringEqualsIgnoreCase", "arn:aws:iam::000000000000:user/Contractors/East/Ann"),
+        ("ArnLike", "arn:aws:iam::000000000000:user/contractors/*"),
+    ):
+        condition = {operator: {"aws:PrincipalArn": arn}}
+        denial = statement("Deny", "s3:GetObject", f"{PHOTOS}/*", Principal="*", Condition=condition)
+        site.s3().put_bucket_policy(Bucket="photos", Policy=text(denial))
+        assert [rights(site, key) for key in (*keys.values(), session)] == ["put", ALL, ALL, "put"], arn
+    iam.update_user(UserName="bob", NewPath="/contractors/")
+    assert rights(site, keys["bob"]) == "put"
+    site.s3().delete_bucket_policy(Bucket="photos")
+
+    iam.put_user_policy(UserName="ann", PolicyName="stop", PolicyDocument=text(statement("Deny", "*", Condition=condition)))
+    assert rights(site, keys["ann"]) == "" and send(site, keys["ann"], "POST", "keys", {}).status_code == 403
+    for operator, expected in (("ArnNotLike", ["", ALL]), ("ArnLike", ["", ""])):
+        boundary = text(statement("Allow", "s3:*", Condition={operator: condition["ArnLike"]}))
+        for name in ("bob", "eve"):
+            site.rest("PATCH", f"/v1/users/{name}", {"boundary": boundary})
+        assert [rights(site, keys[name]) for name in ("bob", "eve")] == expected
+
+
 @pytest.mark.soak
 def test_a_stored_restriction_that_cannot_be_enforced_loads_and_is_named(binary, binary_0_4, work):
     with running(binary_0_4, work.parent, 1) as cluster:

@@ -481,6 +481,7 @@ impl Caller {
                 .unwrap_or_default(),
             user: self.user.as_deref(),
             user_stamp: self.user_stamp(),
+            user_path: self.user_rights.as_ref().map_or("", |rights| rights.path.as_str()),
             role: self.roles.first().map(|role| &**role),
             roles: &self.roles,
             session_name: self.temporary.as_ref().map(|key| key.token.name.as_str()),

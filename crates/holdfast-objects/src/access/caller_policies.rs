@@ -226,6 +226,7 @@ impl Caller {
             Some(parent) => PolicyRequest {
                 user: parent.user.as_deref(),
                 user_stamp: parent.rights.as_ref().map_or(0, |rights| rights.stamp),
+                user_path: parent.rights.as_ref().map_or("", |rights| rights.path.as_str()),
                 makers: &parent.ids,
                 ..*request
             },

@@ -11,6 +11,7 @@ use holdfast_s3::model::names::check_user_name;
 use holdfast_s3::policy::dialect::Dialect;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder, PolicyRequest};
 
+use super::caller_policies::PolicySource;
 use super::key_makers::made_by;
 use super::past_views::{incomplete_warnings, view_of};
 use super::rights::acl_of;
@@ -86,6 +87,30 @@ pub async fn bucket_policy_warnings(backend: &Backend, bucket: &Bucket) -> Vec<S
     warnings.extend(unsigned_writes_warning(bucket, &policy));
     warnings.extend(meaning_warnings(backend, &bucket.name, &policy).await);
     warnings
+}
+
+/// Why statements of a user's policies, of its groups' and of its boundary cannot do what they say.
+pub(crate) async fn flaws_of_user(backend: &Backend, user: &str) -> Vec<String> {
+    // Skip a user whose rights cannot be read, because only warnings are lost.
+    let Ok(Some(rights)) = backend.identities.rights_of_user(&backend.client, user).await else {
+        return Vec::new();
+    };
+    let mut flaws = Vec::new();
+    for held in &rights.policies {
+        let (source, policy) = (PolicySource::OfUser(held), &held.policy.translation.policy);
+        flaws.extend(policy.flaws().map(|flaw| format!("{source}: {flaw}")));
+    }
+    if let Some(text) = &rights.boundary {
+        flaws.extend(flaws_of_text("the user's boundary", text));
+    }
+    flaws
+}
+
+/// Why statements of a stored policy in AWS's dialect cannot do what they say. `label` names the policy.
+pub fn flaws_of_text(label: &str, text: &str) -> Vec<String> {
+    let policy = AccessPolicy::stored(text, PolicyHolder::AccessKey);
+    let flaws = policy.iter().flat_map(AccessPolicy::flaws);
+    flaws.map(|flaw| format!("{label}: {flaw}")).collect()
 }
 
 pub fn role_warnings(policy: &str) -> Vec<String> {

@@ -13,6 +13,7 @@ use holdfast_s3::policy::IdentityAction;
 use super::identity::{AdminError, AdminResult, Identities};
 use crate::access::Caller;
 use crate::access::identity::{Grants, StoredUser, UserKind, user_row};
+use crate::access::policy_review::flaws_of_user;
 use crate::backend::Backend;
 use crate::features::quotas::usage::usage_of;
 use crate::features::quotas::users::{SETTING_PREFIX, UserQuota, UserUsage, by_user, user_quota};
@@ -109,7 +110,8 @@ pub async fn report_one(
     name: &str,
     user: StoredUser,
 ) -> AdminResult<UserReport> {
-    let warnings = Identities::of(backend, operator).warnings(&user).await?;
+    let mut warnings = Identities::of(backend, operator).warnings(&user).await?;
+    warnings.extend(flaws_of_user(backend, name).await);
     report_with(backend, name, user, warnings).await
 }
 

@@ -1,7 +1,7 @@
-//! Finds the stored policies that would be refused as new ones, so that the status can name them (rule I8).
+//! Finds the stored policies that cannot do what they say, so that the status can name them (rule I8).
 //!
-//! They come from earlier releases and from backups. Each node searches its own copy of the registry after every change
-//! of it, and parses only the texts that are new.
+//! Most would be refused as new ones, and come from earlier releases and from backups. Each node searches its own copy
+//! of the registry after every change of it, and parses only the texts that are new.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -78,8 +78,8 @@ fn name_and_arn<'a>(kind: EntityKind, name: &'a str, path: &str) -> (&'a str, St
     } else {
         (ACCOUNT, name)
     };
-    // Leaves the path out of a user's ARN: `aws:PrincipalArn` has none, so a `Deny` that names a user by an ARN with a
-    // path would never apply.
+    // Leaves the path out of a user's ARN: `GetCallerIdentity` has none, and in `aws:PrincipalArn` the path counts
+    // only for restrictions.
     let path = if matches!(kind, EntityKind::User) { "" } else { path };
     let arn = format!("arn:aws:iam::{account}:{}{}{name}", kind.words()[0], shown_path(path));
     (name, arn)

@@ -112,6 +112,16 @@ impl Condition {
         if denies && self.fits_full_control(request, passes) {
             return true;
         }
+        // A user's path can only restrict. Its ARN has never had one, and stored policies must not begin to grant more.
+        if self.key.fact == Fact::PrincipalArn
+            && denies != self.is_negated
+            && request.role.is_none()
+            && !request.user_path.is_empty()
+            && let Some(user) = request.user
+            && passes(&["arn:aws:iam:::user", request.user_path, user].concat()) == denies
+        {
+            return denies;
+        }
         match self.values(request) {
             Values::One(reading) => holds(&reading),
             Values::Implied(_) if self.is_null() => self.if_missing,
@@ -223,7 +233,7 @@ impl Condition {
 }
 
 /// Normalises a value in a policy to the spelling that a request's value has.
-fn normalized(fact: Fact, value: &str) -> Vec<String> {
+pub(super) fn normalized(fact: Fact, value: &str) -> Vec<String> {
     match (fact, &value.splitn(6, ':').collect::<Vec<_>>()[..]) {
         (Fact::PrincipalArn, ["arn", partition, "iam", "", _account, path]) if is_partition(partition) => {
             vec![["arn:aws:iam:::", *path].concat()]

@@ -194,7 +194,7 @@ fn try_read(deny: &Value, has_variables: bool, findings: &mut Findings) -> Parse
 }
 
 /// The entries of an element such as `Action`, and whether it is written as `NotAction`.
-fn element(statement: &Value, name: &str) -> Parsed<(Vec<String>, bool)> {
+pub(super) fn element(statement: &Value, name: &str) -> Parsed<(Vec<String>, bool)> {
     let given = |name: &str| {
         let value = statement.get(name);
         value.filter(|value| !value.as_array().is_some_and(Vec::is_empty))

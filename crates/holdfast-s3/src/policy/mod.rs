@@ -3,7 +3,7 @@
 //! **Invariant**: a policy that is accepted is understood completely. An element, operator, condition key or action
 //! that is unknown is an error, because a `Deny` that is ignored protects nothing. Only what belongs to other services
 //! of AWS is ignored, because no request here can match it. IAM and STS are served here, so `identity_denials.rs` reads
-//! each `Deny` of their actions.
+//! each `Deny` of their actions. S3 depends on KMS, so `kms_denials.rs` reports a `Deny` that would stop S3's requests.
 
 mod actions;
 pub mod built_in;
@@ -15,6 +15,7 @@ pub mod dialect;
 mod elements;
 mod identity_denials;
 mod keys;
+mod kms_denials;
 mod makers;
 mod parse;
 pub mod past_view;
@@ -76,6 +77,8 @@ pub struct PolicyRequest<'a> {
     pub user: Option<&'a str>,
     /// A number that distinguishes the user from earlier, deleted users of the same name (rule I4).
     pub user_stamp: u64,
+    /// The user's IAM path, such as `/staff/`. Empty means `/`.
+    pub user_path: &'a str,
     pub role: Option<&'a str>,
     /// All roles of the client. A bucket's policy is evaluated once for each, with that role as `role`.
     pub roles: &'a [Arc<str>],
@@ -356,18 +359,19 @@ impl AccessPolicy {
 
     /// Warnings for people about where the policy does not do what it seems to say.
     pub fn warnings(&self) -> Vec<String> {
-        let findings = &self.findings;
-        [
-            &findings.faults[..],
-            &findings.unenforceable[..],
-            &findings.warnings[..],
-        ]
-        .concat()
+        self.flaws().chain(&self.findings.warnings).cloned().collect()
     }
 
-    /// Whether the policy would be refused if it were set anew.
-    pub const fn has_flaws(&self) -> bool {
-        !self.findings.faults.is_empty() || !self.findings.unenforceable.is_empty()
+    /// Why statements of the policy cannot do what they say.
+    pub fn flaws(&self) -> impl Iterator<Item = &String> {
+        let findings = &self.findings;
+        (findings.faults.iter())
+            .chain(&findings.unenforceable)
+            .chain(&findings.reported)
+    }
+
+    pub fn has_flaws(&self) -> bool {
+        self.flaws().next().is_some()
     }
 
     /// Whether the policy denies something to `"*"`, and no condition limits that to unsigned requests.

@@ -11,7 +11,7 @@ use crate::policy::keys::{ConditionKey, Fact};
 use crate::policy::pattern::{Budget, Pattern, Syntax};
 use crate::policy::principal::{FORMS, Principal, is_partition};
 use crate::policy::review::Findings;
-use crate::policy::{AccessPolicy, Element, Permission, PolicyHolder, PolicyRequest, Statement, actions};
+use crate::policy::{AccessPolicy, Element, Permission, PolicyHolder, PolicyRequest, Statement, actions, kms_denials};
 
 /// The prefixes that follow the account in the ARNs of S3's access points, jobs and the like.
 const CONTROL_RESOURCES: [&str; 5] = [
@@ -40,6 +40,11 @@ impl AccessPolicy {
             Some(why) if stored.is_none_or(|stored| json(stored) != json(text)) => Err(malformed(why)),
             _ => Ok(()),
         }
+    }
+
+    /// Refuses a session's policy with any flaw. No server stores it, so the status could not report it.
+    pub(crate) fn require_flawless(&self) -> S3Result<()> {
+        self.flaws().next().map_or(Ok(()), |why| Err(malformed(why)))
     }
 
     /// Parses a policy that was accepted before, perhaps by an earlier release. Its faults become warnings.
@@ -97,7 +102,10 @@ fn statements(text: &str, holder: PolicyHolder<'_>, findings: &mut Findings) -> 
         let deny = (holder == PolicyHolder::AccessKey && value["Effect"] == "Deny").then(|| value.clone());
         let read = StatementReader::read(value, holder, has_variables, findings);
         statements.extend(read.map_err(|why| format!("in statement {number}, {why}"))?);
-        denials.extend(deny.and_then(|deny| identity_denials::read(&deny, has_variables, findings)));
+        if let Some(deny) = deny {
+            denials.extend(identity_denials::read(&deny, has_variables, findings));
+            kms_denials::review(&deny, findings);
+        }
     }
     Ok([statements, denials])
 }

@@ -6,13 +6,17 @@
 //!
 //! An *unenforceable* restriction is a fault that release 0.4.0 has accepted. Only a server refuses it, because only a
 //! server knows whether the text is already stored (rule I8).
+//!
+//! A *reported* restriction has no effect either, but release 0.5.0 has accepted it, and it is harmless in many clusters.
+//! So it is stored, and the status names its policy.
 
 use std::collections::BTreeSet;
 
 use crate::admin::slips::prefix_warning;
 use crate::model::names::{ACCOUNT, check_bucket_name};
-use crate::policy::condition::{Condition, Test};
+use crate::policy::condition::{Condition, Test, normalized};
 use crate::policy::context::ANONYMOUS;
+use crate::policy::elements::wildcards;
 use crate::policy::keys::{ConditionKey, Fact, PRINCIPAL_TAGS, ValueKind, WriteFact};
 use crate::policy::pattern::{Budget, Pattern};
 use crate::policy::principal::Principal;
@@ -49,6 +53,7 @@ pub(super) struct Findings {
     pub(super) statement: u32,
     pub(super) faults: Vec<String>,
     pub(super) unenforceable: Vec<String>,
+    pub(super) reported: Vec<String>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -67,6 +72,11 @@ impl Findings {
         push_once(&mut self.unenforceable, text);
     }
 
+    pub(super) fn report(&mut self, text: &str) {
+        let text = self.located(text);
+        push_once(&mut self.reported, text);
+    }
+
     /// Adds, as unenforceable restrictions, the flaws that a review of the same statement has found for its identity
     /// actions.
     pub(super) fn adopt_as_unenforceable(&mut self, other: Self) {
@@ -74,6 +84,9 @@ impl Findings {
             if !self.faults.contains(&text) {
                 push_once(&mut self.unenforceable, text);
             }
+        }
+        for text in other.reported {
+            push_once(&mut self.reported, text);
         }
     }
 
@@ -178,6 +191,9 @@ impl Findings {
             let forms = "arn:aws:iam:::user/NAME, or arn:aws:iam:::role/ROLE for all sessions of a role";
             self.note(is_void, &format!("a value of {name} never occurs; write {forms}"));
         }
+        if *fact == Fact::PrincipalArn {
+            self.review_arns(condition, values, denies != condition.is_negated);
+        }
         let is_foreign_id = |value: &&String| {
             let rest = value.strip_prefix("AIDA").or_else(|| value.strip_prefix("AROA"));
             rest.is_some_and(|rest| rest.starts_with(['*', '?']) || rest.contains(':'))
@@ -195,6 +211,33 @@ impl Findings {
             self.warn(&format!(
                 "{name} never has that value: the account of a cluster is {ACCOUNT}"
             ));
+        }
+    }
+
+    /// Reviews the values of a condition on `aws:PrincipalArn`. `restricts` means that a match removes rights.
+    fn review_arns(&mut self, condition: &Condition, values: &[String], restricts: bool) {
+        let patterns = (values.iter().zip(&condition.tests)).filter(|(_, test)| !matches!(test, Test::Names(_)));
+        for (value, _) in patterns {
+            let arn = normalized(Fact::PrincipalArn, value).concat().to_ascii_lowercase();
+            // A variable may contain a slash.
+            let mut segments = arn.split("${").next().unwrap_or_default().split('/');
+            let (start, has_path) = (segments.next().unwrap_or_default(), segments.count() > 1);
+            let can_be = |kind: &str| {
+                let (actual, request) = (["arn:aws:iam:::", kind].concat(), PolicyRequest::default());
+                wildcards(start).is_ok_and(|pattern| pattern.matches(&actual, &request, &Budget::default()))
+            };
+            // A wildcard at the end of `start` may also stand for a part of the path.
+            let names_kind = arn.contains('/') && start.rsplit_once(':').is_some_and(|(_, kind)| !kind.contains('*'));
+            let is_void = names_kind && !can_be("user") && (has_path || !can_be("role"));
+            if restricts && is_void {
+                self.report(&format!(
+                    "{value:.128} restricts nobody: clients are arn:aws:iam:::user/PATH/NAME or arn:aws:iam:::role/NAME"
+                ));
+            } else if !restricts && has_path {
+                self.warn(&format!(
+                    "{value:.128} matches nobody here: a path can only restrict; list the names, or use a group"
+                ));
+            }
         }
     }
 
@@ -218,10 +261,16 @@ impl Findings {
         }
         self.review_principal_tags(statement);
         if denies && let Some(action) = actions::unasked_variant(&actions) {
-            self.warn(&format!(
+            let text = format!(
                 "a Deny of s3:{action} stops nothing: s3:GetObject and s3:GetObjectVersion decide on requests for \
                  attributes"
-            ));
+            );
+            // With `NotAction`, the author has not asked for this denial.
+            if statement.actions.is_negated {
+                self.warn(&text);
+            } else {
+                self.report(&text);
+            }
         }
         if denies || holder == PolicyHolder::AccessKey {
             return;

@@ -72,7 +72,7 @@ fn what_grants_less_or_more_than_it_seems_is_warned_about() {
         (json!({"Action": "s3:HeadObject"}), true, "s3:GetObject"),
         (json!({"Resource": "arn:aws:s3:::Photos/*"}), true, "no bucket"),
         (
-            json!({"Effect": "Deny", "Action": "kms:Decrypt"}),
+            json!({"Effect": "Deny", "Action": "kms:ScheduleKeyDeletion"}),
             true,
             "neither allow nor deny",
         ),

@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_client::types::identity::{GroupChange, GroupJson, GroupList, NewGroup};
 use holdfast_objects::access::identity::{Grants, StoredGroup};
+use holdfast_objects::access::policy_review::flaws_of_text;
 use holdfast_objects::admin::identity::{AdminError, Identities, IdentityChange, NameChange};
 use holdfast_objects::admin::slips::grant_slips;
 use holdfast_s3::model::names::check_group_name;
@@ -59,6 +60,10 @@ async fn one_group(identities: &Identities<'_>, name: String, group: StoredGroup
             )),
             Err(error) => return Err(error.into()),
         }
+    }
+    for (policy, text) in &group.grants.inline {
+        list.warnings
+            .extend(flaws_of_text(&format!("the inline policy {policy}"), text));
     }
     list.groups.push(group_json(name, group, members));
     Ok(SortedJson(list))

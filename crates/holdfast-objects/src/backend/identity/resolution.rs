@@ -91,6 +91,8 @@ impl HeldPolicy {
 pub(crate) struct UserRights {
     pub(crate) stamp: u64,
     pub(crate) kind: UserKind,
+    /// The user's IAM path. Empty means `/`.
+    pub(crate) path: String,
     /// The policies of the user and its groups, each once. One must allow a request, and none deny it (rule I1).
     pub(crate) policies: Vec<HeldPolicy>,
     pub(crate) boundary: Option<Arc<str>>,
@@ -233,6 +235,7 @@ fn rights_of(user: &ParsedRow<StoredUser>, found: &References) -> RightsOfKey {
     let mut rights = UserRights {
         stamp: row.stamp,
         kind: row.kind,
+        path: row.labels.path.clone(),
         policies: Vec::new(),
         boundary: row.boundary.as_deref().map(Arc::from),
         admin: AdminRights::None,

@@ -156,7 +156,7 @@ fn a_public_bucket_gives_keys_nothing() {
             json!({ "AWS": ["key"] }),
         ),
     ];
-    let narrowed = narrow_bucket_policy(&json!({ "Statement": statements }).to_string(), true);
+    let narrowed = narrow_bucket_policy(&json!({ "Statement": statements }).to_string(), true, false);
     let (policy, bucket) = (narrowed.policy.unwrap(), PolicyHolder::Bucket("one"));
     assert_eq!(ask(&policy, bucket, None, "GetObject", "one/a"), Permission::Allowed);
     assert_eq!(
@@ -172,7 +172,7 @@ fn a_public_bucket_gives_keys_nothing() {
         "Condition",
         unknown,
     ));
-    let narrowed = narrow_bucket_policy(&json!({ "Statement": statements }).to_string(), true);
+    let narrowed = narrow_bucket_policy(&json!({ "Statement": statements }).to_string(), true, false);
     assert!(narrowed.inexpressible_deny && narrowed.policy.is_none());
 }
 
@@ -187,7 +187,7 @@ fn a_deny_for_a_named_principal_is_dropped_only_for_minio() {
         ),
     ];
     for is_minio in [true, false] {
-        let narrowed = narrow_bucket_policy(&json!({ "Statement": statements }).to_string(), is_minio);
+        let narrowed = narrow_bucket_policy(&json!({ "Statement": statements }).to_string(), is_minio, false);
         assert_eq!(
             (narrowed.policy.is_some(), narrowed.inexpressible_deny),
             (is_minio, !is_minio)
@@ -211,7 +211,7 @@ fn a_condition_on_the_address_gets_a_note() {
     let of_bucket = json!({ "Statement": with(allow.clone(), "Principal", json!("*")) });
     for notes in [
         translated(&[allow]).2,
-        narrow_bucket_policy(&of_bucket.to_string(), true).notes,
+        narrow_bucket_policy(&of_bucket.to_string(), true, false).notes,
     ] {
         assert!(notes.iter().any(|note| note.contains("--trusted-proxy")), "{notes:?}");
     }

@@ -22,14 +22,14 @@ const SWITCHES: [&str; 4] = [
 
 impl BucketImport {
     /// Plans the bucket's policy. With `is_restricted`, the source's public access block may neutralise a public one.
-    pub(super) fn add_policy(&mut self, text: &str, is_restricted: bool, is_minio: bool) {
+    pub(super) fn add_policy(&mut self, text: &str, is_restricted: bool, is_minio: bool, takes_unsigned_writes: bool) {
         let Some(text) = self.with_name_here(text) else {
             return self.omit(
                 "policy",
                 "its policy names buckets by a pattern, which may not cover the new name",
             );
         };
-        let narrowed = narrow_bucket_policy(&text, is_minio);
+        let narrowed = narrow_bucket_policy(&text, is_minio, takes_unsigned_writes);
         let notes = Vec::from_iter(narrowed.notes.iter().map(|note| escape_control(note)));
         if narrowed.inexpressible_deny {
             let why = notes.join("; ");
@@ -187,7 +187,7 @@ mod tests {
             "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::photos/*"]}]}"#;
         for is_restricted in [false, true] {
             let mut plan = plan();
-            plan.add_policy(policy, is_restricted, true);
+            plan.add_policy(policy, is_restricted, true, false);
             assert_eq!(plan.policy.is_none(), is_restricted);
             assert_eq!(plan.words().contains(&"policy"), is_restricted);
         }
@@ -205,6 +205,7 @@ mod tests {
                 &format!(r#"{{"Statement": [{{{deny}, "Resource": "arn:aws:s3:::{resource}"}}]}}"#),
                 false,
                 true,
+                false,
             );
             assert_eq!(plan.words().is_empty(), is_kept);
             assert_eq!(

@@ -170,8 +170,14 @@ impl Planner<'_> {
         }
         let policy = self.source.subresource(&plan.source_bucket, "policy").await;
         if let Some(policy) = plan.unless_unreadable("policy", policy) {
-            plan.add_policy(&String::from_utf8_lossy(&policy), is_restricted, self.is_minio);
-            plan.note_unsigned_writes(self.cluster.unsigned_writes_follow_policy);
+            let follow_policy = self.cluster.unsigned_writes_follow_policy;
+            plan.add_policy(
+                &String::from_utf8_lossy(&policy),
+                is_restricted,
+                self.is_minio,
+                follow_policy,
+            );
+            plan.note_unsigned_writes(follow_policy);
         }
     }
 
