@@ -14,6 +14,8 @@ class Receiver:
         self.authorizations: set[str | None] = set()
         # Events of these keys are answered with 500.
         self.refused: set[str] = set()
+        # Larger bodies are answered with 413.
+        self.bytes_max = float("inf")
         self.port = port
         self.start()
         self.url = f"http://127.0.0.1:{self.port}/events?secret=1"
@@ -24,6 +26,9 @@ class Receiver:
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
                 body = self.rfile.read(int(self.headers["Content-Length"]))
+                if len(body) > receiver.bytes_max:
+                    self.send_error(413)
+                    return
                 is_audit = self.headers["Content-Type"] == "application/x-ndjson"
                 receiver.audit_records += map(json.loads, body.splitlines() if is_audit else [])
                 records = [] if is_audit else json.loads(body).get("Records", [])

@@ -207,6 +207,33 @@ def test_each_way_to_sign_in(site, new_broker, work):
 
 
 @with_broker
+def test_a_seed_is_found_in_any_text_and_is_never_sent(site, new_broker, work):
+    """A seed with its public key on the next line was refused. Joined into one line, both went to the server as a token."""
+    key = NKey(work, "U")
+    seed, public, damaged = key.seed, key.public, key.seed[:20] + key.seed[21:]
+    broker = new_broker(f"authorization {{ users: [{{nkey: {public}}}] }}", has_jetstream=False)
+    with closing(Relay(broker)) as relay:
+        path = f"{relay.address}/{SUBJECT}?jetstream=off"
+        texts = [f"{seed}\n{public}\n", f"{public}\r\n{seed}", seed + public, public + seed, f"{seed} {public}", f"{seed}\t{public}"]
+        texts += [f'# for Holdfast\nseed="{seed}"', f"{seed[:30]}\n{seed[30:]}", f"{NKey(work, 'A').seed}\n{seed}"]
+        for text in texts:
+            assert tried(site, f"nats://{path}", *secret_file(site, text)) == "", text
+        assert b"auth_token" not in relay.sent and seed[:30].encode() not in relay.sent
+        for url, token, cause in (
+            (f"nats://{path}", damaged + public, "seed is damaged"),
+            (f"nats://{path}", f"seed: {damaged}", "seed is damaged"),
+            (f"nats://{path}", f"{NKey(work, 'O').seed} {public}", "not a user's"),
+            (f"nats://ann@{path}", f"{seed} {public}", "no user or password"),
+            (f"nats://ann:{seed}@{path}", None, "its URL has an NKey seed"),
+            (f"nats://{seed}@{path}", SECRET, "its URL has an NKey seed"),
+            (f"http://{relay.address}", seed, "HTTP would send"),
+        ):
+            with site.request("PUT", "/v1/webhooks/bus", json.dumps({"url": url, "token": token}).encode()) as answer:
+                text = answer.read().decode()
+            assert answer.status == 400 and cause in text and seed[:20] not in text, (url, text)
+
+
+@with_broker
 def test_tls(site, new_broker, work):
     for name in ("server", "other"):
         request = f"req -x509 -newkey ed25519 -nodes -subj /CN={name} -addext subjectAltName=IP:127.0.0.1"

@@ -969,6 +969,21 @@ def _(op: str, name: str) -> None:
     assert call(op, webhook | {name: "no good"}).status_code == 400
 
 
+@probe("set_webhook", "accept_loss")
+def _(op: str, name: str) -> None:
+    url, rule = "nats://127.0.0.1:1/a", {"QueueArn": "arn:aws:sqs:::lossy", "Events": ["s3:ObjectCreated:*"]}
+    ok(op, {"name": "lossy", ".url": url})
+    s3 = harness.s3_client()
+    s3.create_bucket(Bucket="lossy")
+    s3.put_bucket_notification_configuration(Bucket="lossy", NotificationConfiguration={"QueueConfigurations": [rule]})
+    s3.put_object(Bucket="lossy", Key="waits")
+    plain = {"name": "lossy", ".url": f"{url}?jetstream=off"}
+    assert [call(op, plain | {name: value}).status_code for value in ("false", "true")] == [409, 200]
+    s3.delete_object(Bucket="lossy", Key="waits")
+    s3.delete_bucket(Bucket="lossy")
+    ok("delete_webhook", name="lossy")
+
+
 @probe("test_webhook", "name")
 def _(op: str, name: str) -> None:
     assert [call(op, name=one).status_code for one in ("probed", "none")] == [200, 404]

@@ -54,6 +54,18 @@ def test_the_default_target_is_plain_and_ends_with_its_switch(host, new_broker, 
         assert "_.nats" not in holdfast(host, "webhook", "list")
 
 
+@on_both
+def test_a_seed_file_may_have_the_public_key_too(host, new_broker, work):
+    """`nk -gen user -pubout` writes such a file. MinIO started with it, and Holdfast did not."""
+    key = NKey(work, "U")
+    (work / "user.nk").write_text(f"{key.seed}\n{key.public}\n")
+    broker = new_broker(f"no_auth_user: test, authorization {{ users: [{{nkey: {key.public}}}, {{user: test, password: a}}] }}")
+    with host.serving(SERVER, ROOT_KEY | variables(broker, NKEY_SEED="user.nk")) as store, broker.client(SUBJECT) as subscriber:
+        host.initialise("mc mb store/scans; mc event add store/scans arn:minio:sqs::_:nats --event put")
+        store.s3().put_object(Bucket="scans", Key="a")
+        assert subscriber.receive()["Key"] == "scans/a"
+
+
 @on_holdfast
 def test_a_refusal_names_its_variable(host, new_broker):
     broker = new_broker()

@@ -56,7 +56,7 @@ pub struct WebhookSummary {
     pub late: u64,
     /// The late events of each bucket, for up to 80 buckets
     pub backlog: Vec<EventBacklog>,
-    /// Why the last delivery failed. Null unless events are late
+    /// Why the last delivery failed. Null unless events or audit records are late
     pub failure: Option<String>,
 }
 

@@ -12,3 +12,4 @@ pub mod secrets;
 mod shared_keys;
 pub mod slips;
 pub mod user_reports;
+pub mod webhook_backlogs;

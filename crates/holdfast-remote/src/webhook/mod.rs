@@ -10,7 +10,7 @@ use http::StatusCode;
 use reqwest::Url;
 
 use crate::http_client::HttpError;
-use nats::{NatsError, NatsPublisher, NatsUrl};
+use nats::{NatsError, NatsPublisher, NatsUrl, has_seed};
 use post::PostSender;
 
 pub struct WebhookSender(Kind);
@@ -39,12 +39,25 @@ pub enum WebhookError {
     BadUrl,
     #[error("its token must be ASCII without spaces")]
     BadToken,
+    #[error("it has an NKey seed, which HTTP would send; for NATS, begin its URL with tls:// or nats://")]
+    SeedOverHttp,
     #[error(transparent)]
     Http(#[from] HttpError),
     #[error("it answers {0}")]
     Refused(StatusCode),
     #[error(transparent)]
     Nats(#[from] NatsError),
+}
+
+impl WebhookError {
+    /// Whether the receiver has refused the message for its size, so that it may take the content in smaller parts.
+    pub fn is_too_large(&self) -> bool {
+        match self {
+            Self::Refused(status) => *status == StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Nats(error) => error.is_too_large(),
+            _ => false,
+        }
+    }
 }
 
 impl WebhookSender {
@@ -68,6 +81,11 @@ impl WebhookSender {
         NatsUrl::parse(url).ok()?.warning()
     }
 
+    /// Whether a message to this URL counts as delivered although nobody may have stored or received it.
+    pub fn is_lossy(url: &str) -> bool {
+        NatsUrl::parse(url).is_ok_and(|url| !url.has_jetstream)
+    }
+
     /// Checks the settings of a new webhook. It is stricter than [`Self::new`], which must accept what is stored.
     pub fn validate(url: &str, token: Option<&str>, ca: Option<&str>) -> Result<(), WebhookError> {
         if !NatsUrl::is_meant(url) {
@@ -80,6 +98,8 @@ impl WebhookSender {
     pub fn new(url: &str, token: Option<&str>, ca: Option<&str>) -> Result<Self, WebhookError> {
         Ok(Self(if NatsUrl::is_meant(url) {
             Kind::Nats(NatsPublisher::new(url, token, ca)?)
+        } else if token.into_iter().chain([url]).any(has_seed) {
+            return Err(WebhookError::SeedOverHttp);
         } else {
             Kind::Post(PostSender::new(url, token, ca)?)
         }))

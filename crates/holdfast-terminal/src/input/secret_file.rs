@@ -36,7 +36,7 @@ fn read_with(path: &Path, allows_lines: bool) -> Result<String, Failure> {
         )
     })?;
     let secret = text.trim().replace("\r\n", "\n");
-    let is_forbidden = |character: char| character.is_control() && !(allows_lines && character == '\n');
+    let is_forbidden = |character: char| character.is_control() && !(allows_lines && matches!(character, '\n' | '\t'));
     if secret.is_empty() || secret.contains(is_forbidden) {
         return Err(Failure::usage(
             format!("{} does not hold a secret", path.display()),

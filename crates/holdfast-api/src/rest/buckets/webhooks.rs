@@ -6,21 +6,32 @@ use holdfast_client::types::webhooks::{EventBacklog, WebhookDetailsList, Webhook
 use holdfast_node::clock::unix_ms;
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::OpenBucket;
+use holdfast_objects::admin::webhook_backlogs::require_kept;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::features::audit::target::require_not_target;
+use holdfast_objects::features::audit::target::{late_for_webhook_since_ms, require_not_target};
 use holdfast_objects::features::events::backlog::{BucketBacklog, bucket_backlogs, published_backlog};
 use holdfast_objects::features::events::webhooks::{WebhookMessage, WebhookSender};
 use holdfast_objects::features::events::{queued_events, webhooks};
 use holdfast_objects::server::Operator;
 use http::StatusCode;
+use serde::Deserialize;
 use serde_json::json;
+use utoipa::IntoParams;
 
 use crate::http::document;
 use crate::json::{SortedJson, time};
 use crate::problem::{ApiResult, Problem};
 use crate::rest::access::roles::NameInPath;
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchName, NotThisNode, ReadFaults, WriteFaults};
+use crate::rest::query::Query;
 use crate::rest::{App, By};
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct SetWebhookQuery {
+    /// Turn JetStream off although events or audit records wait. They are lost unless a subscriber listens
+    accept_loss: Option<bool>,
+}
 
 fn stored_webhook(from: WebhookJson) -> webhooks::Webhook {
     webhooks::Webhook {
@@ -62,12 +73,16 @@ async fn answer(backend: &Backend, operator: Operator, all: Vec<(String, webhook
             next = last;
         }
         let late = published_backlog(backend, operator, &name).await?;
+        let late_audit = late_for_webhook_since_ms(backend, &name).await?.map(|since_ms| {
+            let since = time(since_ms);
+            format!("audit records wait since {since}; `holdfast audit status` says why")
+        });
         let buckets = late.buckets.iter();
         list.webhooks.push(WebhookSummary {
             backlog_max: webhook.backlog_max(),
             late: late.waiting,
             backlog: buckets.map(|(bucket, one)| backlog_json(&name, bucket, *one)).collect(),
-            failure: late.failure,
+            failure: late.failure.or(late_audit),
             arn: format!("arn:aws:sqs:::{name}"),
             origin: webhook.origin(),
             ca: webhook.ca,
@@ -121,22 +136,33 @@ pub(crate) async fn list(State(app): App, caller: By) -> WebhookAnswer {
 
 /// Add or replace a webhook
 ///
-/// Its receiver need not be up. Events that wait go to the new address.
+/// Its receiver need not be up. Events that wait go to the new address. If it has `jetstream=off` and the old one has not,
+/// the answer is 409 `backlog_at_risk`.
 #[utoipa::path(
-    put, path = "/v1/webhooks/{name}", operation_id = "set_webhook", tag = "buckets", params(NameInPath),
+    put, path = "/v1/webhooks/{name}", operation_id = "set_webhook", tag = "buckets",
+    params(NameInPath, SetWebhookQuery),
     request_body = WebhookJson,
     responses(
         (status = 200, description = "The webhook", body = WebhookDetailsList),
         BadRequest, AnyConflict, NotThisNode, WriteFaults,
     )
 )]
-pub(crate) async fn set(State(app): App, caller: By, Path(name): Path<NameInPath>, body: Body) -> WebhookAnswer {
+pub(crate) async fn set(
+    State(app): App,
+    caller: By,
+    Path(name): Path<NameInPath>,
+    Query(query): Query<SetWebhookQuery>,
+    body: Body,
+) -> WebhookAnswer {
     let operator = caller.require_operator()?;
     app.backend.require_node("webhooks")?;
     let (name, webhook) = (name.checked()?, stored_webhook(document(body).await?));
     let invalid = |why| Problem::bad_request(format!("the webhook cannot be used: {why}"), "correct that setting");
     webhook.validate().map_err(invalid)?;
     webhook.require_support(&app.backend)?;
+    if query.accept_loss != Some(true) {
+        require_kept(&app.backend, operator, &name, &webhook).await?;
+    }
     webhooks::set(app.backend.client_for(operator), operator, &name, &webhook).await?;
     let warning = WebhookSender::warning(&webhook.url);
     let SortedJson(mut list) = answer(&app.backend, operator, vec![(name, webhook)]).await?;

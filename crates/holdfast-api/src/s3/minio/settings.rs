@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::{self, OpenBucket, WantedAction};
+use holdfast_objects::admin::webhook_backlogs::{has_events, require_kept};
 use holdfast_objects::backend::ClusterDefaults;
 use holdfast_objects::buckets::counts::count_buckets;
 use holdfast_objects::buckets::defaults::change_defaults;
@@ -126,6 +127,7 @@ async fn set_webhook(input: &CallInput<'_>, line: &ConfigLine<'_>) -> Reply {
         "on" | "true" => {
             let webhook = changed_webhook(stored.unwrap_or_default(), &fields)?;
             webhook.require_support(backend)?;
+            require_kept(backend, operator, &name, &webhook).await?;
             input.audit(&name, &webhook.origin());
             webhooks::set(backend.client_for(operator), operator, &name, &webhook).await?;
         }
@@ -133,6 +135,13 @@ async fn set_webhook(input: &CallInput<'_>, line: &ConfigLine<'_>) -> Reply {
             input.audit(&name, "delete the webhook");
             require_not_target(backend, &name).await?;
             if stored.is_some() {
+                // MinIO's answer has no place for a warning.
+                if has_events(backend, operator, &name).await? {
+                    warn!(
+                        webhook = name,
+                        "this webhook is turned off, so it is deleted with its waiting events"
+                    );
+                }
                 webhooks::delete(backend.client_for(operator), operator, &name).await?;
             }
         }

@@ -4,6 +4,7 @@
 
 use holdfast_client::types::identity::SHARED;
 use holdfast_client::types::versions::{RetentionModeJson, VersioningState};
+use holdfast_remote::WebhookSender;
 use holdfast_s3::policy::ready_made::scope_of;
 use holdfast_terminal::wording::some_of;
 use serde_json::Value;
@@ -81,6 +82,8 @@ fn of_change(entry: &EntryDifference) -> Cautions {
         EntrySides::Oidc(old, new) => of_provider(old, new, exists),
         EntrySides::Webhooks(old, new) => applying! {
             exists && (old.url != new.url || old.ca != new.ca) => OTHER_SERVER,
+            exists && old.url != new.url && new.url.known().is_some_and(|url| WebhookSender::is_lossy(&url))
+                => "DELETES DATA: with jetstream=off, the events that wait are lost unless a subscriber listens",
         },
         EntrySides::Remotes(old, new) => applying! {
             exists && (old.url != new.url || old.ca != new.ca || old.proxy != new.proxy) => OTHER_SERVER,

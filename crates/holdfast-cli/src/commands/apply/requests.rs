@@ -219,7 +219,14 @@ async fn set(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, 
                 ca: new.ca.clone(),
                 backlog_max: new.backlog_max.and_then(NonZeroU64::new),
             };
-            return Ok(rest.define_webhook(name, &webhook).await?.into_typed().warnings);
+            let answer = match rest.define_webhook(name, &webhook).await {
+                // The preview has warned of this loss.
+                Err(error) if error.has_code("backlog_at_risk") => {
+                    rest.define_webhook_accepting_loss(name, &webhook).await
+                }
+                answer => answer,
+            };
+            return Ok(answer?.into_typed().warnings);
         }
         EntrySides::Remotes(_, new) => {
             let remote = RemoteDefinition {

@@ -23,7 +23,7 @@ pub enum WebhookCommand {
         /// The URL that gets one POST for each event, or `nats://USER@HOST:PORT/SUBJECT`
         ///
         /// For NATS, `tls://` demands TLS, and commas separate several servers. A stream must take the subject, unless the
-        /// URL ends in `?jetstream=off`.
+        /// URL ends in `?jetstream=off`. NATS then keeps nothing.
         url: String,
         /// A file with a token to send as `Authorization: Bearer`
         #[arg(long = "bearer-file", value_name = "FILE", value_parser = read_argument)]
@@ -37,6 +37,9 @@ pub enum WebhookCommand {
         /// A bucket with this many waiting events refuses writes that would add one [default: 100000]
         #[arg(long, value_name = "EVENTS")]
         backlog_max: Option<NonZeroU64>,
+        /// Do not ask, even if `jetstream=off` would lose events that wait
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
         rest: RestArgs,
     },
@@ -75,6 +78,7 @@ pub async fn run(command: WebhookCommand, json: bool) -> Result<(), Failure> {
             nats_secret,
             receiver_ca,
             backlog_max,
+            yes,
             rest,
         } => {
             let ca = receiver_ca.as_deref().map(policy_file::text).transpose()?;
@@ -84,7 +88,20 @@ pub async fn run(command: WebhookCommand, json: bool) -> Result<(), Failure> {
                 ca,
                 backlog_max,
             };
-            let answer = rest.client()?.define_webhook(&name, &webhook).await?;
+            let client = rest.client()?;
+            let answer = match client.define_webhook(&name, &webhook).await {
+                Err(error) if error.has_code("backlog_at_risk") => {
+                    if !yes {
+                        let warning = format!(
+                            "events or audit records wait for {name}, and with jetstream=off they will be lost unless \
+                             a subscriber listens"
+                        );
+                        confirm(&warning, "let a stream take them first")?;
+                    }
+                    client.define_webhook_accepting_loss(&name, &webhook).await?
+                }
+                answer => answer?,
+            };
             print_warnings(&answer.warnings);
             for webhook in field!(answer.webhooks).items() {
                 out.line(&webhook.arn, || webhook.json().clone())?;

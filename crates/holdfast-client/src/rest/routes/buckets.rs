@@ -158,6 +158,17 @@ impl RestClient {
             .await
     }
 
+    /// Like [`RestClient::define_webhook`], for a change that the cluster has refused with `backlog_at_risk`.
+    pub async fn define_webhook_accepting_loss(
+        &self,
+        name: &str,
+        webhook: &WebhookJson,
+    ) -> Result<RestAnswer<WebhookDetailsList>, Error> {
+        let query = &[("accept_loss", "true")];
+        self.ask(Call::new(Method::PUT, &["webhooks", name]).query(query).json(webhook))
+            .await
+    }
+
     /// Makes the contacted node send a test event to a webhook.
     pub async fn test_webhook(&self, name: &str) -> Result<RestAnswer<WebhookList>, Error> {
         self.ask(Call::new(Method::POST, &["webhooks", name, "test"]).empty_json())

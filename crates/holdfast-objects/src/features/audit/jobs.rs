@@ -2,7 +2,11 @@
 //!
 //! **Invariant**: a batch leaves the queue only when the target has confirmed it, or when it expires. So the target gets
 //! each batch at least once, unless it fails for as long as the cluster keeps records.
+//!
+//! **Weak**: a batch stays queued while a single record of it is too large for the target. Only this job's memory has
+//! which records those are, so the others are repeated after a restart.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,12 +15,13 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::registry::Registry;
 use holdfast_node::clock::unix_ms;
 use metrics::counter;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::warn;
 
 use super::batch::{BatchName, LOG_PREFIX, batch_queue};
 use super::setting::{AUDIT_SETTING, AuditSetting, AuditTarget};
-use super::target::{AuditReceiver, CachedSender, waiting_since_ms};
+use super::target::{AuditReceiver, CachedSender, OversizedRecords, waiting_since_ms};
 use super::{FAILURES_METRIC, audit_job, cause_of, set_audit_failure};
 use crate::access::audit_record::AuditRecord;
 use crate::backend::Backend;
@@ -39,6 +44,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(8);
 const BATCHES_AT_ONCE: usize = 4;
 const HOURS_OF_DAY: u64 = 24;
 const FAILING_PART: &str = "target";
+const OVERSIZED_PART: &str = "oversized";
 
 pub(crate) fn setting_in(registry: &Registry) -> AuditSetting {
     AuditSetting::parse(registry.setting(AUDIT_SETTING)).unwrap_or_default()
@@ -62,6 +68,8 @@ pub(crate) struct DeliveryProgress {
     scanned_at: Option<Instant>,
     retry_after: Option<Duration>,
     sender: CachedSender,
+    /// By their keys in the queue, the batches that wait only for oversized records, and when each was last tried.
+    oversized: BTreeMap<String, (Instant, OversizedRecords)>,
 }
 
 impl Job for AuditDelivery {
@@ -107,9 +115,14 @@ impl Job for AuditDelivery {
                 );
             }
         }
+        let oversized = progress.oversized.values().next().map(|(_, records)| {
+            let (target, why) = (target.describe(), &records.why);
+            format!("single records are too large for {target}, and wait until its limit is raised: {why}")
+        });
+        set_audit_failure(backend, OVERSIZED_PART, oversized);
         if failure.is_some() {
             counter!(FAILURES_METRIC).increment(1);
-        } else if !setting.enabled && unix_ms() > setting.since_ms + OVERLAP_MS {
+        } else if !setting.enabled && progress.oversized.is_empty() && unix_ms() > setting.since_ms + OVERLAP_MS {
             return ControlFlow::Break(());
         }
         let doubled = progress
@@ -122,6 +135,7 @@ impl Job for AuditDelivery {
 
     async fn finish(&self, _: DeliveryProgress) -> u64 {
         set_audit_failure(&self.0, FAILING_PART, None);
+        set_audit_failure(&self.0, OVERSIZED_PART, None);
         if setting_in(&self.0.client.registry()).enabled {
             return 0;
         }
@@ -134,6 +148,7 @@ impl Job for AuditDelivery {
 async fn deliver(backend: &Backend, target: &AuditTarget, progress: &mut DeliveryProgress) -> Result<(), String> {
     // Leaves the target alone once the log is off and delivered, because it may then be deleted or given away.
     if !setting_in(&backend.client.registry()).enabled && waiting_since_ms(backend).await.map_err(cause_of)?.is_none() {
+        progress.oversized.clear();
         return Ok(());
     }
     let receiver = &AuditReceiver::open(backend, target, &mut progress.sender).await?;
@@ -142,6 +157,7 @@ async fn deliver(backend: &Backend, target: &AuditTarget, progress: &mut Deliver
     if is_scan {
         (progress.delivered_ms, progress.scanned_at) = (0, Some(Instant::now()));
     }
+    let (begun, oversized) = (Instant::now(), &Mutex::new(&mut progress.oversized));
     let send = |StoredEntry { key, item, .. }: StoredEntry<BatchName>| async move {
         let Some(name) = item else {
             if is_scan {
@@ -152,11 +168,18 @@ async fn deliver(backend: &Backend, target: &AuditTarget, progress: &mut Deliver
             }
             return Ok(());
         };
-        match name.read(backend, store).await {
+        let lines = match name.read(backend, store).await {
             // The batch stays queued for a later scan, because the homes that have it may be down.
             Err(OperationError::NoSuchKey(_)) => return Ok(()),
-            lines => receiver.send(backend, name, lines.map_err(cause_of)?).await?,
+            lines => lines.map_err(cause_of)?,
+        };
+        let known = oversized.lock().get(&key).map(|(_, records)| records.clone());
+        if let Some(records) = receiver.send(backend, name, lines, known).await? {
+            counter!(FAILURES_METRIC).increment(1);
+            oversized.lock().insert(key, (Instant::now(), records));
+            return Ok(());
         }
+        oversized.lock().remove(&key);
         batch_queue(backend).remove(&key).await.map_err(cause_of)
     };
     let begun_ms = unix_ms();
@@ -168,6 +191,10 @@ async fn deliver(backend: &Backend, target: &AuditTarget, progress: &mut Deliver
         batches.try_for_each_concurrent(at_once, send).await?;
         progress.retry_after = None;
     }
+    // A batch that a whole scan has not met has expired.
+    oversized
+        .lock()
+        .retain(|_, (tried_at, _)| !is_scan || *tried_at >= begun);
     progress.delivered_ms = begun_ms;
     Ok(())
 }

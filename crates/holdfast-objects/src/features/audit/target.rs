@@ -1,5 +1,6 @@
 //! Turns the audit log on and off, and sends its batches to a bucket or a webhook.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
@@ -13,13 +14,15 @@ use super::{cause_of, put_log_object, require_writable};
 use crate::access;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
-use crate::features::events::webhooks::{self, WebhookMessage, WebhookSender};
+use crate::features::events::webhooks::{self, WebhookError, WebhookMessage, WebhookSender};
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
 const JSON_LINES: &str = "application/x-ndjson";
 /// The longest key prefix in a target bucket, which leaves room in the key for a batch's name.
 const PREFIX_BYTES_MAX: usize = 800;
+/// Audit records of this age are a backlog. Younger ones wait even for a sound target, because they travel in batches.
+const LATE_AFTER_MS: u64 = 10_000;
 
 impl AuditTarget {
     pub async fn bucket(backend: &Backend, name: &str, prefix: String) -> RequestResult<Self> {
@@ -85,6 +88,19 @@ pub async fn enable(
     }
     let created = HiddenBucket::Audit.create(&backend.client);
     created.await.map_err(OperationError::Write)?;
+    if let Some(AuditTarget::Webhook { name }) = &target
+        && AuditSetting::read(backend).await?.target != target
+        && late_since_ms(backend).await?.is_some()
+        // A gateway cannot read webhooks, and must still be able to move the log away from a failing target.
+        && backend.require_node("webhooks").is_ok()
+        && let Some(Some(webhook)) = webhooks::all(&backend.client).await?.get(name)
+        && WebhookSender::is_lossy(&webhook.url)
+    {
+        let message =
+            format!("audit records wait for delivery, and {name} has jetstream=off, so NATS would not keep them");
+        let advice = "deliver them first, such as with `holdfast audit enable --bucket NAME`";
+        return Err(RequestError::conflict(webhooks::BACKLOG_AT_RISK, message, advice));
+    }
     let edit = |setting: &mut AuditSetting| {
         switch(setting, true);
         (setting.target, setting.reads, setting.keep_days) = (target.clone(), reads, keep_days);
@@ -134,6 +150,19 @@ pub async fn waiting_since_ms(backend: &Backend) -> BackendResult<Option<u64>> {
     Ok(None)
 }
 
+async fn late_since_ms(backend: &Backend) -> BackendResult<Option<u64>> {
+    let since_ms = waiting_since_ms(backend).await?;
+    Ok(since_ms.filter(|since_ms| since_ms + LATE_AFTER_MS <= unix_ms()))
+}
+
+/// When the oldest record was taken that is late for this webhook. `None` if none is, or the log has another target.
+pub async fn late_for_webhook_since_ms(backend: &Backend, webhook: &str) -> BackendResult<Option<u64>> {
+    match AuditSetting::read(backend).await?.target {
+        Some(AuditTarget::Webhook { name }) if name == webhook => late_since_ms(backend).await,
+        _ => Ok(None),
+    }
+}
+
 /// An audit target that is ready to accept batches. Its errors are texts for the status.
 pub(crate) enum AuditReceiver {
     Bucket { name: String, id: u64, prefix: String },
@@ -168,7 +197,14 @@ impl AuditReceiver {
         }
     }
 
-    pub(crate) async fn send(&self, backend: &Backend, name: BatchName, lines: String) -> Result<(), String> {
+    /// Sends a batch. Of one that was sent before, a webhook gets only the records that it found `oversized` then.
+    pub(super) async fn send(
+        &self,
+        backend: &Backend,
+        name: BatchName,
+        lines: String,
+        oversized: Option<OversizedRecords>,
+    ) -> Result<Option<OversizedRecords>, String> {
         match self {
             Self::Bucket {
                 name: bucket,
@@ -179,19 +215,81 @@ impl AuditReceiver {
                 let bucket = &private_bucket(backend, bucket, *id).await?;
                 let key = [prefix.as_str(), &name.delivered_key()].concat();
                 let put = put_log_object(backend, bucket, &key, ("content-type", JSON_LINES), lines.into());
-                put.await.map_err(cause_of)
+                put.await.map(|()| None).map_err(cause_of)
             }
             Self::Webhook(sender) => {
-                let id = name.delivered_key();
-                let message = WebhookMessage {
-                    id: &id,
-                    content_type: JSON_LINES,
-                    body: lines,
-                };
-                sender.send(message).await.map_err(|error| error.to_string())
+                let wanted = oversized.map_or_else(|| Vec::from_iter(std::iter::once(0..lines.len())), |it| it.ranges);
+                let sent = send_in_parts(sender, name, &lines, wanted).await;
+                sent.map_err(|error| error.to_string())
             }
         }
     }
+}
+
+/// The records of a batch that a webhook refuses for their size, even one at a time.
+#[derive(Clone)]
+pub(super) struct OversizedRecords {
+    /// Their bytes in the batch.
+    ranges: Vec<Range<usize>>,
+    pub(super) why: String,
+}
+
+/// Sends ranges of a batch's lines, and halves the size of its messages whenever the receiver finds one too large. Each
+/// batch begins at full size again, because the receiver's limit may have been raised.
+async fn send_in_parts(
+    sender: &WebhookSender,
+    name: BatchName,
+    lines: &str,
+    wanted: Vec<Range<usize>>,
+) -> Result<Option<OversizedRecords>, WebhookError> {
+    let (mut bytes_max, mut refused_bytes_min) = (usize::MAX, usize::MAX);
+    let (mut ranges, mut why) = (Vec::<Range<usize>>::new(), String::new());
+    for Range { mut start, end } in wanted {
+        while let Some(rest) = lines.get(start..end).filter(|rest| !rest.is_empty()) {
+            let part = first_lines(rest, bytes_max);
+            let mut is_sent = false;
+            if part.len() < refused_bytes_min {
+                // A broker drops a message whose id it knows, so only the same records may have the same id.
+                let id = if part.len() == lines.len() {
+                    name.delivered_key()
+                } else {
+                    format!("{}#{start}+{}", name.delivered_key(), part.len())
+                };
+                let message = WebhookMessage {
+                    id: &id,
+                    content_type: JSON_LINES,
+                    body: part.to_owned(),
+                };
+                match sender.send(message).await {
+                    Ok(()) => is_sent = true,
+                    Err(error) if error.is_too_large() => {
+                        (bytes_max, refused_bytes_min, why) = (part.len() / 2, part.len(), error.to_string());
+                        continue;
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            match ranges.last_mut() {
+                _ if is_sent => {}
+                Some(last) if last.end == start => last.end += part.len(),
+                _ => ranges.push(start..start + part.len()),
+            }
+            start += part.len();
+        }
+    }
+    Ok((!ranges.is_empty()).then_some(OversizedRecords { ranges, why }))
+}
+
+/// The first lines of a text that together have at most `bytes_max`, but at least one line.
+fn first_lines(text: &str, bytes_max: usize) -> &str {
+    let mut bytes = 0;
+    for line in text.split_inclusive('\n') {
+        if bytes > 0 && bytes + line.len() > bytes_max {
+            break;
+        }
+        bytes += line.len();
+    }
+    &text[..bytes]
 }
 
 /// The target bucket, if it is still fit to hold the whole cluster's audit log. The error is a text for the status.

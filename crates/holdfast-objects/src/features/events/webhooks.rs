@@ -28,6 +28,8 @@ pub(crate) const WEBHOOKS_SETTING: &str = "secret/webhooks";
 /// after it the buckets whose backlog is full, with spaces between.
 pub(crate) const NAMES: &str = "webhook/";
 const EXISTS: &str = "set";
+/// The error code for a change that would hand waiting messages to a receiver that keeps nothing.
+pub(crate) const BACKLOG_AT_RISK: &str = "backlog_at_risk";
 /// The default limit of a bucket's waiting events, which take about 100 MiB on each of three nodes.
 const BACKLOG_MAX_DEFAULT: u64 = 100_000;
 

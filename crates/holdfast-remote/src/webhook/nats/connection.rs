@@ -62,10 +62,6 @@ impl Connection {
                 "the server wants a client certificate, and Holdfast shows none",
             ));
         }
-        let bytes_max = info["max_payload"]
-            .as_u64()
-            .and_then(|bytes| usize::try_from(bytes).ok());
-        connection.payload_bytes_max = bytes_max.unwrap_or(usize::MAX);
         connection.sign_in(target, &info, has_tls).await?;
         Ok(connection)
     }
@@ -95,9 +91,9 @@ impl Connection {
         if info["headers"] != true {
             return Err(NatsError::Settings("the server takes no headers, which needs NATS 2.2"));
         }
-        // With `protocol: 0`, the server sends no INFO updates about the other servers of its cluster.
+        // Only with `protocol: 1` does the server send a second INFO, which has the account's own `max_payload`.
         let mut options = json!({
-            "name": "holdfast", "lang": "rust", "version": env!("CARGO_PKG_VERSION"), "protocol": 0, "verbose": false,
+            "name": "holdfast", "lang": "rust", "version": env!("CARGO_PKG_VERSION"), "protocol": 1, "verbose": false,
             "pedantic": false, "tls_required": has_tls, "headers": true, "no_responders": true,
         });
         target.credentials.add_to(&mut options, info["nonce"].as_str())?;
@@ -106,8 +102,14 @@ impl Connection {
         } else {
             String::new()
         };
-        let text = format!("CONNECT {options}\r\n{subscription}PING\r\n");
-        self.write(&text).await?;
+        self.round_trip(&format!("CONNECT {options}\r\n{subscription}")).await?;
+        // That INFO follows the first PONG, so a second round trip waits for it.
+        self.round_trip("").await
+    }
+
+    /// Sends commands, and waits until the server has accepted them.
+    async fn round_trip(&mut self, commands: &str) -> Result<(), NatsError> {
+        self.write(&format!("{commands}PING\r\n")).await?;
         loop {
             match self.next_frame().await? {
                 Frame::Pong => return Ok(()),
@@ -132,6 +134,11 @@ impl Connection {
     pub(super) async fn next_frame(&mut self) -> Result<Frame, NatsError> {
         loop {
             if let Some(frame) = take_frame(&mut self.unparsed)? {
+                if let Frame::Info(info) = &frame
+                    && let Some(bytes) = info["max_payload"].as_u64()
+                {
+                    self.payload_bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX);
+                }
                 return Ok(frame);
             }
             self.unparsed.reserve(READ_BYTES);

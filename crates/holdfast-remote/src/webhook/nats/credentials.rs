@@ -2,7 +2,8 @@
 //!
 //! An NKey is an Ed25519 key, written in base32 as a prefix, 32 bytes and a CRC-16 (`strkey.go` in nats-io/nkeys).
 //!
-//! **Invariant**: what looks like a seed is never sent, even if it is damaged. It only signs the server's nonce.
+//! **Invariant**: a text that contains what looks like a seed is never sent, even if the seed is damaged. A seed only
+//! signs the server's nonce.
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64_simd::URL_SAFE_NO_PAD;
@@ -16,7 +17,8 @@ const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 const USER_SEED_PREFIX: [u8; 2] = [0x95, 0x00];
 /// This byte is `U` in base32.
 const USER_PREFIX: u8 = 0xA0;
-const SEED_BYTES: usize = 32;
+const SEED_CHARS: usize = 58;
+const PUBLIC_KEY_CHARS: usize = 56;
 
 pub(super) enum Credentials {
     None,
@@ -36,7 +38,11 @@ impl Credentials {
     pub(super) fn of(url: &NatsUrl, secret: Option<&str>) -> Result<Self, NatsError> {
         let refuse = |why| Err(NatsError::Settings(why));
         let secret = secret.map(str::trim).filter(|secret| !secret.is_empty());
-        if let Some(text) = secret.filter(|text| is_like_seed(text) || text.contains("---BEGIN ")) {
+        let in_url = url.user.iter().chain(&url.password).chain([&url.subject]);
+        if in_url.map(String::as_str).any(may_have_seed) {
+            return refuse("its URL has an NKey seed, which would be sent; give the seed as its secret instead");
+        }
+        if let Some(text) = secret.filter(|text| may_have_seed(text) || text.contains("---BEGIN ")) {
             if url.user.is_some() || url.password.is_some() {
                 return refuse("it has an NKey, so its URL must have no user or password");
             }
@@ -60,14 +66,15 @@ impl Credentials {
         }
     }
 
-    /// Reads a seed, or the text of a credentials file.
+    /// Reads a text that contains a seed, such as a credentials file, or the output of `nk -gen user -pubout`.
     fn key(text: &str) -> Result<Self, NatsError> {
-        let seed = Some(text).filter(|text| is_like_seed(text));
-        let seed = seed.or_else(|| section(text, "USER NKEY SEED"));
-        let seed = seed.ok_or(NatsError::Settings(
+        let with_seed = section(text, "USER NKEY SEED").or_else(|| may_have_seed(text).then_some(text));
+        let with_seed = with_seed.ok_or(NatsError::Settings(
             "its credentials have no USER NKEY SEED; client certificates are not supported",
         ))?;
-        let pair = user_key(seed).ok_or(NatsError::Settings(
+        let user_key = |seed: &Vec<u8>| Ed25519KeyPair::from_seed_unchecked(seed.strip_prefix(&USER_SEED_PREFIX)?).ok();
+        let pair = seeds_in(with_seed).iter().find_map(user_key);
+        let pair = pair.ok_or(NatsError::Settings(
             "its NKey seed is damaged, or is not a user's, which begins with SU",
         ))?;
         let jwt = section(text, "NATS USER JWT").map(str::to_owned);
@@ -97,6 +104,26 @@ impl Credentials {
     }
 }
 
+/// Whether a text contains an intact seed of any kind.
+pub(in crate::webhook) fn has_seed(text: &str) -> bool {
+    !seeds_in(text).is_empty()
+}
+
+/// Whether a text contains a seed, or a word that resembles one. The word may be joined to a public key, because a
+/// form's field removes line breaks.
+fn may_have_seed(text: &str) -> bool {
+    let resembles = |word: &str| {
+        let before_key = word.get(..word.len().saturating_sub(PUBLIC_KEY_CHARS));
+        let after_key = word.get(PUBLIC_KEY_CHARS..).filter(|_| word.starts_with('U'));
+        let before_key = before_key.filter(|start| word[start.len()..].starts_with('U'));
+        [Some(word), before_key, after_key]
+            .into_iter()
+            .flatten()
+            .any(is_like_seed)
+    };
+    has_seed(text) || (text.split(|character: char| !character.is_ascii_alphanumeric())).any(resembles)
+}
+
 /// Whether a text resembles the 58 characters of the seed of a user, an account or an operator.
 fn is_like_seed(text: &str) -> bool {
     ["SU", "SA", "SO"].iter().any(|start| text.starts_with(start))
@@ -111,16 +138,22 @@ fn section<'a>(text: &'a str, title: &str) -> Option<&'a str> {
     Some(inner.trim_matches(|character: char| character == '-' || character.is_whitespace()))
 }
 
-fn user_key(seed: &str) -> Option<Ed25519KeyPair> {
-    let digit = |character: u8| BASE32.iter().position(|known| *known == character).map(|at| at as u8);
-    let digits = seed.bytes().map(digit).collect::<Option<Vec<u8>>>()?;
-    let bytes = regrouped(&digits, 5, 8);
+/// The prefix and the 32 bytes of each intact seed in a text. Checksums find them, whatever surrounds or wraps them.
+fn seeds_in(text: &str) -> Vec<Vec<u8>> {
+    let visible = text.bytes().filter(u8::is_ascii_graphic);
+    let characters = Vec::from_iter(visible.map(|character| character.to_ascii_uppercase()));
+    let candidates = characters
+        .windows(SEED_CHARS)
+        .filter(|window| matches!(window, [b'S', b'U' | b'A' | b'O' | b'N' | b'C' | b'X', b'A', ..]));
+    candidates.filter_map(decoded).collect()
+}
+
+/// Decodes an NKey, and checks and removes its checksum.
+fn decoded(key: &[u8]) -> Option<Vec<u8>> {
+    let digit = |character: &u8| BASE32.iter().position(|known| known == character).map(|at| at as u8);
+    let bytes = regrouped(&key.iter().map(digit).collect::<Option<Vec<u8>>>()?, 5, 8);
     let (content, checksum) = bytes.split_last_chunk::<2>()?;
-    let seed = content.strip_prefix(&USER_SEED_PREFIX)?;
-    if seed.len() != SEED_BYTES || crc16(content).to_le_bytes() != *checksum {
-        return None;
-    }
-    Ed25519KeyPair::from_seed_unchecked(seed).ok()
+    (crc16(content).to_le_bytes() == *checksum).then(|| content.to_vec())
 }
 
 fn public_key(pair: &Ed25519KeyPair) -> String {

@@ -1,7 +1,8 @@
 //! Publishes the messages of a webhook to NATS (decision 101), by its [client protocol].
 //!
-//! One task owns one connection, on which many messages are in flight. It connects when a message waits, and never
-//! repeats a message, because the caller's queue does that.
+//! For each server, one task owns one connection, on which many messages are in flight. It connects when a message waits.
+//! A message that fails goes to the next server, because any failure may be one server's: it can be cut off from its
+//! cluster, or have other limits and permissions. Once all have failed, the caller's queue repeats the message.
 //!
 //! **Invariants.** With JetStream, only a stream's acknowledgement confirms a message. Connections go only to the servers
 //! in the URL, never to those that a server advertises.
@@ -16,6 +17,7 @@ mod frames;
 mod url;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -28,11 +30,19 @@ use super::WebhookMessage;
 use crate::http_client;
 use connection::Connection;
 use credentials::Credentials;
+pub(super) use credentials::has_seed;
 use frames::Frame;
 pub(super) use url::NatsUrl;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 const CONFIRM_WITHIN: Duration = Duration::from_secs(10);
+/// No further server is tried for a message after this time, so that `webhook test` answers before its client gives up.
+const TRY_SERVERS_FOR: Duration = Duration::from_secs(25);
+/// For how long a connection's `max_payload` may refuse messages. A server that reloads its settings does not announce
+/// a new limit, so only a new connection learns it.
+const LIMIT_TRUSTED_FOR: Duration = Duration::from_secs(1);
+/// JetStream's `err_code` for a message above the stream's `max_msg_size`.
+const EXCEEDS_STREAM_LIMIT: u64 = 10054;
 
 /// Why a message was not confirmed. Each text continues a sentence about the webhook.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -40,9 +50,9 @@ pub enum NatsError {
     /// The settings are wrong, or do not suit the server.
     #[error("{0}")]
     Settings(&'static str),
-    /// Each server's address, and why it could not be used.
-    #[error("{0}")]
-    Unconnected(String),
+    /// Each server's address, and why it has failed.
+    #[error("{}", Vec::from_iter(.0.iter().map(|(server, why)| format!("at {server}, {why}"))).join("; "))]
+    AtServers(Vec<(String, Self)>),
     #[error("the connection has failed: {0}")]
     Io(String),
     #[error("the server does not speak NATS")]
@@ -51,14 +61,27 @@ pub enum NatsError {
     Refused(String),
     #[error("a message has {bytes} bytes, and the server's max_payload is {bytes_max}")]
     TooLarge { bytes: usize, bytes_max: usize },
-    #[error("no stream takes its subject; create one, or end the URL with ?jetstream=off")]
+    /// NATS gives the same answer in both cases. Never advise `jetstream=off` here, which would drop the waiting events.
+    #[error("no stream takes its subject, or the stream has no leader that this server reaches; check the stream")]
     NoStream,
+    #[error("the stream refuses the message: it exceeds the stream's max_msg_size")]
+    TooLargeForStream,
     #[error("the stream refuses the message: {0}")]
     NotStored(String),
     #[error("no stream has acknowledged a message in time; check that one takes the subject")]
     Unacknowledged,
     #[error("the server does not answer in time")]
     Silent,
+}
+
+impl NatsError {
+    pub(super) fn is_too_large(&self) -> bool {
+        match self {
+            Self::TooLarge { .. } | Self::TooLargeForStream => true,
+            Self::AtServers(causes) => causes.iter().any(|(_, why)| why.is_too_large()),
+            _ => false,
+        }
+    }
 }
 
 impl From<std::io::Error> for NatsError {
@@ -77,8 +100,9 @@ struct Target {
 type Confirmation = oneshot::Sender<Result<(), NatsError>>;
 
 struct Publication {
-    headers: String,
-    body: String,
+    header_bytes: usize,
+    /// The headers, and then the body.
+    payload: Arc<str>,
     confirmation: Confirmation,
 }
 
@@ -87,8 +111,10 @@ type Publications = mpsc::UnboundedReceiver<Publication>;
 
 pub(super) struct NatsPublisher {
     target: Arc<Target>,
-    /// The first message starts the task, which ends when this sender is dropped.
-    task: OnceLock<mpsc::UnboundedSender<Publication>>,
+    /// The task of each server. Its first message starts it, and it ends when this sender is dropped.
+    tasks: Vec<OnceLock<mpsc::UnboundedSender<Publication>>>,
+    /// The index of the server that a message tries first. It moves on when that server fails.
+    preferred: AtomicUsize,
 }
 
 impl NatsPublisher {
@@ -98,27 +124,47 @@ impl NatsPublisher {
         let bad_ca = || NatsError::Settings("its CA is no certificate in PEM");
         let named_ca = ca.map(|pem| http_client::socket_tls(Some(pem)).ok_or_else(bad_ca));
         Ok(Self {
+            tasks: url.servers.iter().map(|_| OnceLock::new()).collect(),
+            preferred: AtomicUsize::new(0),
             target: Arc::new(Target {
                 url,
                 credentials,
                 named_ca: named_ca.transpose()?.map(Arc::new),
             }),
-            task: OnceLock::new(),
         })
     }
 
     pub(super) async fn publish(&self, message: WebhookMessage<'_>) -> Result<(), NatsError> {
-        let task = self.task.get_or_init(|| {
+        let WebhookMessage { id, content_type, body } = message;
+        let headers = format!("NATS/1.0\r\nNats-Msg-Id: {id}\r\nContent-Type: {content_type}\r\n\r\n");
+        let (header_bytes, payload) = (headers.len(), Arc::from(headers + &body));
+        let (servers, first) = (&self.target.url.servers, self.preferred.load(Ordering::Relaxed));
+        let (begun, mut causes) = (Instant::now(), Vec::new());
+        for index in (first..servers.len()).chain(0..first) {
+            let Err(why) = self.publish_at(index, header_bytes, Arc::clone(&payload)).await else {
+                return Ok(());
+            };
+            let next = (index + 1) % servers.len();
+            let _ = (self.preferred).compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
+            causes.push((servers[index].to_string(), why));
+            if begun.elapsed() >= TRY_SERVERS_FOR {
+                break;
+            }
+        }
+        Err(NatsError::AtServers(causes))
+    }
+
+    async fn publish_at(&self, server_index: usize, header_bytes: usize, payload: Arc<str>) -> Result<(), NatsError> {
+        let task = self.tasks[server_index].get_or_init(|| {
             let (sender, publications) = mpsc::unbounded_channel();
-            tokio::spawn(run(Arc::clone(&self.target), publications));
+            tokio::spawn(run(Arc::clone(&self.target), server_index, publications));
             sender
         });
         let (confirmation, confirmed) = oneshot::channel();
-        let WebhookMessage { id, content_type, body } = message;
         // A failed send drops the confirmation, which is reported below.
         let _ = task.send(Publication {
-            headers: format!("NATS/1.0\r\nNats-Msg-Id: {id}\r\nContent-Type: {content_type}\r\n\r\n"),
-            body,
+            header_bytes,
+            payload,
             confirmation,
         });
         let stopped = |_| NatsError::Io("this node is stopping".to_owned());
@@ -126,20 +172,31 @@ impl NatsPublisher {
     }
 }
 
-async fn run(target: Arc<Target>, mut publications: Publications) {
-    let mut next_server = 0;
-    while let Some(first) = publications.recv().await {
-        let (error, failed) = match connect(&target, &mut next_server).await {
+async fn run(target: Arc<Target>, server_index: usize, mut publications: Publications) {
+    let mut postponed = None;
+    loop {
+        let first = match postponed.take() {
+            Some(publication) => Some(publication),
+            None => publications.recv().await,
+        };
+        let Some(first) = first else { return };
+        let opened = timeout(
+            CONNECT_WITHIN,
+            Connection::open(&target, &target.url.servers[server_index]),
+        )
+        .await;
+        let (error, failed) = match opened.unwrap_or(Err(NatsError::Silent)) {
             Ok(connection) => {
                 let mut session = Session {
                     url: &target.url,
                     connection,
                     in_flight: BTreeMap::new(),
                     sent_count: 0,
+                    postponed: None,
                 };
-                let Err(error) = session.serve(first, &mut publications).await else {
-                    return;
-                };
+                let outcome = session.serve(first, &mut publications).await;
+                postponed = session.postponed;
+                let Err(error) = outcome else { continue };
                 let in_flight = session.in_flight.into_values();
                 (error, Vec::from_iter(in_flight.map(|(_, confirmation)| confirmation)))
             }
@@ -155,21 +212,6 @@ async fn run(target: Arc<Target>, mut publications: Publications) {
     }
 }
 
-/// Tries each server once. It begins after the last one used, which may still accept connections although it has failed.
-async fn connect(target: &Target, next_server: &mut usize) -> Result<Connection, NatsError> {
-    let (servers, mut causes) = (&target.url.servers, Vec::new());
-    for _ in 0..servers.len() {
-        let server = &servers[*next_server];
-        *next_server = (*next_server + 1) % servers.len();
-        let opened = timeout(CONNECT_WITHIN, Connection::open(target, server)).await;
-        match opened.unwrap_or(Err(NatsError::Silent)) {
-            Ok(connection) => return Ok(connection),
-            Err(error) => causes.push(format!("at {server}, {error}")),
-        }
-    }
-    Err(NatsError::Unconnected(causes.join("; ")))
-}
-
 /// The life of one connection.
 struct Session<'a> {
     url: &'a NatsUrl,
@@ -177,13 +219,16 @@ struct Session<'a> {
     /// The unconfirmed messages by their numbers, each with its deadline.
     in_flight: BTreeMap<u64, (Instant, Confirmation)>,
     sent_count: u64,
+    /// A message that waits for the next connection, because it exceeds a limit that may be outdated.
+    postponed: Option<Publication>,
 }
 
 impl Session<'_> {
-    /// Publishes until the connection fails, or the publisher is dropped.
+    /// Publishes until the connection fails, the publisher is dropped, or only a postponed message is left.
     async fn serve(&mut self, first: Publication, publications: &mut Publications) -> Result<(), NatsError> {
+        let begun = Instant::now();
         self.send(first).await?;
-        loop {
+        while self.postponed.is_none() || !self.in_flight.is_empty() {
             let deadline = self.in_flight.values().next().map(|(deadline, _)| *deadline);
             tokio::select! {
                 // Reads first, so that a node that was paused finds its confirmations before their deadline.
@@ -192,34 +237,40 @@ impl Session<'_> {
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                     return Err(if self.url.has_jetstream { NatsError::Unacknowledged } else { NatsError::Silent });
                 }
-                publication = publications.recv() => match publication {
-                    Some(publication) => self.send(publication).await?,
-                    None => return Ok(()),
-                },
+                publication = publications.recv(), if self.postponed.is_none() => {
+                    let Some(publication) = publication else { break };
+                    let is_too_large = publication.payload.len() > self.connection.payload_bytes_max;
+                    if is_too_large && begun.elapsed() > LIMIT_TRUSTED_FOR {
+                        self.postponed = Some(publication);
+                    } else {
+                        self.send(publication).await?;
+                    }
+                }
             }
         }
+        Ok(())
     }
 
     async fn send(&mut self, publication: Publication) -> Result<(), NatsError> {
         let Publication {
-            headers,
-            body,
+            header_bytes,
+            payload,
             confirmation,
         } = publication;
-        let (bytes, bytes_max) = (headers.len() + body.len(), self.connection.payload_bytes_max);
+        let (bytes, bytes_max) = (payload.len(), self.connection.payload_bytes_max);
         // The server would close the connection, and so fail the other messages too.
         if bytes > bytes_max {
             let _ = confirmation.send(Err(NatsError::TooLarge { bytes, bytes_max }));
             return Ok(());
         }
         self.sent_count += 1;
-        let (number, subject, header_bytes) = (self.sent_count, &self.url.subject, headers.len());
+        let (number, subject) = (self.sent_count, &self.url.subject);
         let text = if self.url.has_jetstream {
             let inbox = &self.connection.inbox;
-            format!("HPUB {subject} {inbox}.{number} {header_bytes} {bytes}\r\n{headers}{body}\r\n")
+            format!("HPUB {subject} {inbox}.{number} {header_bytes} {bytes}\r\n{payload}\r\n")
         } else {
             // NATS handles commands in order, so a PONG without an earlier `-ERR` confirms this message.
-            format!("HPUB {subject} {header_bytes} {bytes}\r\n{headers}{body}\r\nPING\r\n")
+            format!("HPUB {subject} {header_bytes} {bytes}\r\n{payload}\r\nPING\r\n")
         };
         let deadline = Instant::now() + CONFIRM_WITHIN;
         self.in_flight.insert(number, (deadline, confirmation));
@@ -257,6 +308,9 @@ fn acknowledgement(status: Option<u16>, body: &[u8]) -> Option<Result<(), NatsEr
     let reply: Value = serde_json::from_slice(body).ok()?;
     if !reply["stream"].is_string() {
         return None;
+    }
+    if reply["error"]["err_code"] == EXCEEDS_STREAM_LIMIT {
+        return Some(Err(NatsError::TooLargeForStream));
     }
     if !reply["error"].is_null() {
         let why = reply["error"]["description"].as_str().unwrap_or_default();

@@ -23,7 +23,7 @@ pub(in crate::webhook) struct NatsUrl {
     pub(super) user: Option<String>,
     pub(super) password: Option<String>,
     pub(super) needs_tls: bool,
-    pub(super) has_jetstream: bool,
+    pub(in crate::webhook) has_jetstream: bool,
     /// Whether TLS begins before the server's INFO, and not after it.
     pub(super) is_handshake_first: bool,
 }

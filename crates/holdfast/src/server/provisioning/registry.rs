@@ -64,6 +64,12 @@ pub async fn apply_settings(config: &ServerConfig, node: &RunningNode) -> Backen
             },
             backlog_max: stored.backlog_max,
         };
+        if !stored.url.is_empty() && !WebhookSender::is_lossy(&stored.url) && WebhookSender::is_lossy(&webhook.url) {
+            warn!(
+                webhook = name,
+                "the settings turn JetStream off, so events that wait are lost unless a subscriber listens"
+            );
+        }
         if webhook != stored || !webhooks::exists(client, name).await? {
             webhooks::set(client, operator, name, &webhook).await?;
         }
