@@ -22,6 +22,7 @@ INLINE_BYTES_MAX, TRACE_BYTES = 32 << 10, 16
 ENCRYPTED = {"x-amz-server-side-encryption": "AES256"}
 RETAINED = {"x-amz-object-lock-mode": "GOVERNANCE", "x-amz-object-lock-retain-until-date": "2099-01-01T00:00:00Z"}
 VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+LOCKING = b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"
 # A node without a quorum would answer only after 20 s.
 WRITE_S_MAX, READ_S_MAX = 4, 10
 # A round ends after so many writes without an answer.

@@ -94,6 +94,8 @@ def enable_versioning(run, _step):
     def carry_out():
         for bucket in {line["bucket"] for line in homeless(run) if line["version_id"]}:
             clients.send(run.world.front().cluster.s3_endpoints[0], "PUT", f"/{bucket}?versioning", clients.VERSIONING)
+        for bucket in {line["bucket"] for line in homeless(run) if line.get("is_locked")}:
+            clients.send(run.world.front().cluster.s3_endpoints[0], "PUT", f"/{bucket}?object-lock", clients.LOCKING)
 
     return carry_out
 

@@ -48,7 +48,10 @@ STORIES = [
         "six-disks 8025: stop a-d1 a-d3 a-d4 a-d6; rot-body a-d2 a-d5; wipe a-d1 a-d3 a-d4 a-d6; rot-piece a-d2 a-d5", marks=SOAK
     ),
     # The last member had chunks of buckets that the registry had lost, and its handover waited for those for ever.
+    # After that, the salvage put locked versions into a bucket without object lock.
     pytest.param("witness 9390: grow d; lose a b w; zero-journal d", marks=SOAK),
+    # The refill of the only home ended as if nothing were missing.
+    pytest.param("three-nodes 10092: copies 1; wipe a", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.
     "one-node 3: zero-journal a; interrupt 1 30",
 ]

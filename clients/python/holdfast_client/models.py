@@ -1024,6 +1024,7 @@ class JoinInvitation(TypedDict):
     join: str
     status: Success
     token: str
+    tls_flags: NotRequired[str | None]
 
 
 class KeyChanged(TypedDict):
@@ -1664,8 +1665,9 @@ FindingKind: TypeAlias = Literal[
     "witness_low", "copies_missing", "fragments_missing", "catching_up", "writes_waiting", "strays_stay", "coding_mismatch",
     "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "policy_unenforced", "key_outside_vault", "import_stalled",
     "import_outdated", "restore_unfinished", "backup_old", "past_key_expiring", "disk_low", "disk_size_unknown", "garbage_backlog",
-    "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy", "shared_drive", "witness_shares_host",
-    "witness_stands_in", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+    "certificate_expiring", "plain_http", "unsafe_no_sync", "versions_differ", "repairing", "single_copy", "shared_drive",
+    "witness_shares_host", "witness_stands_in", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed",
+    "fewer_nodes_than_copies",
 ]
 
 

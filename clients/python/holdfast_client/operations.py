@@ -1212,12 +1212,13 @@ class Operations(Transport):
         """
         return self._json(Request("DELETE", "/v1/webhooks/{}", [name]))
 
-    def set_webhook(self, name: str, body: models.Webhook) -> models.WebhookList:
+    def set_webhook(self, name: str, body: models.Webhook, *, accept_loss: bool | None = None) -> models.WebhookList:
         """Add or replace a webhook
 
-        Its receiver need not be up. Events that wait go to the new address.
+        Its receiver need not be up. Events that wait go to the new address. If it has `jetstream=off` and the old one has not, the
+        answer is 409 `backlog_at_risk`.
         """
-        return self._json(Request("PUT", "/v1/webhooks/{}", [name], json=body))
+        return self._json(Request("PUT", "/v1/webhooks/{}", [name], query={"accept_loss": accept_loss}, json=body))
 
     def test_webhook(self, name: str) -> models.WebhookList:
         """Send a test event

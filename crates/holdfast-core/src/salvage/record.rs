@@ -25,7 +25,7 @@ use crate::replica::old_records::may_return_to;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
 use crate::salvage::inquiry::{Next, Task};
-use crate::types::bucket::BucketSettings;
+use crate::types::bucket::{BucketSettings, Versioning};
 use crate::types::erasure::Piece;
 use crate::types::ids::{Dot, NodeId};
 use crate::types::quorum::majority;
@@ -224,11 +224,14 @@ impl RecordTask {
         }
     }
 
-    /// Whether a salvaged record has data, but its bucket's creation or start of versioning was lost too.
+    /// Whether a salvaged record has data, but its bucket's creation, versioning or object lock was lost too.
     fn lacks_bucket(&self, step: &ReplicaStep<'_>) -> bool {
         let (registry, record) = (step.buckets().registry(), &self.offer.copy.record);
+        let is_locked = (record.shown()).is_some_and(|shown| shown.content.lock().is_active(step.now().wall_ms));
         let is_lacking = match registry.bucket_by_id(self.offer.place.bucket) {
             Some(bucket) if !may_return_to(bucket) => false,
+            // A bucket without object lock would take the version, but not protect it.
+            Some(bucket) if is_locked => bucket.settings.versioning != Versioning::Locked,
             Some(bucket) => !record.version().is_null() && !bucket.settings.versioning.has_versions(),
             None => !registry.is_past(self.offer.place.bucket),
         };

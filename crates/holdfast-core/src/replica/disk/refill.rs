@@ -289,10 +289,11 @@ impl Disk<'_> {
         }
     }
 
-    /// Whether this rolled-back disk is a home in this partition, and has copied it from no home with complete data.
+    /// Whether this disk is a home in this partition, and has copied it from no home with complete data. For a lost disk
+    /// the count of compared homes decides instead, unless the partition has no other home (rule U4).
     pub(super) fn lacks_sound_home(&self, partition: Partition, n: Copies) -> bool {
         let (refill, homes) = (&self.state.refill, || self.layout().old_homes(partition, n));
-        refill.status.is_rolled_back
+        (refill.status.is_rolled_back || homes().count() == 1 && self.layout().members().len() > 1)
             && homes().any(|home| home == self.me())
             && !homes().any(|home| self.state.trust.has_copied(home) && !refill.fellows.contains(&home))
     }

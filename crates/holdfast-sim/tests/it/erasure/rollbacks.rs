@@ -141,7 +141,7 @@ fn a_home_that_has_given_up_hides_no_old_record_of_the_others() {
     });
 }
 
-/// A lost disk would be done at once. Here the sweep would then delete what the old records name.
+/// If the refill ended, the sweep would delete what the old records name. A wiped disk once ended it without a word.
 #[test]
 fn the_only_home_waits_for_an_operator_also_after_a_second_rollback() {
     let (mut cluster, [a, ..]) = four_nodes(None);
@@ -167,6 +167,10 @@ fn the_only_home_waits_for_an_operator_also_after_a_second_rollback() {
     }
     give_up(&mut cluster, &[a]);
     assert!(stored(&cluster, a, "k").is_some());
+    cluster.wipe(a, true);
+    cluster.pass_ms(REFILL_MS);
+    assert!(is_stuck(&cluster, a));
+    give_up(&mut cluster, &[a]);
 }
 
 /// The only member that knew better dies before anybody has copied its registry.

@@ -84,6 +84,7 @@ fn name_of(object: LostKeyJson) -> ObjectName {
         key: object.key,
         version_id: object.version_id,
         is_deletion: false,
+        is_locked: false,
     }
 }
 

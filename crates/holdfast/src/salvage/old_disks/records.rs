@@ -8,6 +8,7 @@ use holdfast_core::salvage::{OldRecordWalk, OldSource, chunks_of};
 use holdfast_core::types::place::Place;
 use holdfast_core::wire::message::Refusal;
 use holdfast_core::wire::salvage::{RecordOffer, SalvageOffer, SalvageOutcome};
+use holdfast_node::clock::unix_ms;
 use holdfast_terminal::failure::Failure;
 
 use super::cluster::TargetCluster;
@@ -134,6 +135,7 @@ pub fn name_of(bucket: String, offer: &RecordOffer) -> ObjectName {
         key: offer.place.key.clone(),
         version_id: (!version.is_null()).then(|| version.to_string()),
         is_deletion: offer.copy.record.visible().is_none(),
+        is_locked: (offer.copy.record.shown()).is_some_and(|shown| shown.content.lock().is_active(unix_ms())),
     }
 }
 

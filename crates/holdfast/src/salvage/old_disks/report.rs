@@ -37,7 +37,7 @@ pub enum ObjectFinding {
     Damaged,
     /// The cluster would accept the record, but lacks the key that has encrypted it.
     Undecryptable,
-    /// The record's bucket does not exist in the cluster, or the record is a version and the bucket is unversioned.
+    /// The record's bucket does not exist in the cluster, or lacks the versioning or object lock that the record needs.
     WithoutBucket,
     /// The old disk's object can replace a later one that is lost, but the operator has not confirmed that.
     Earlier,
@@ -55,7 +55,7 @@ impl ObjectFinding {
             Self::Withheld => ("withheld", "left out:"),
             Self::Damaged => ("damaged", "incomplete on the old disks:"),
             Self::Undecryptable => ("undecryptable", "encrypted by a key that the cluster lacks:"),
-            Self::WithoutBucket => ("without_bucket", "needs its bucket or its versioning:"),
+            Self::WithoutBucket => ("without_bucket", "needs its bucket, versioning or object lock:"),
             Self::Earlier => ("earlier", "lost, but has an earlier object:"),
             Self::Reverted => ("reverted", "put back the earlier object:"),
             Self::Lost => ("lost", "still lost:"),
@@ -70,6 +70,8 @@ pub struct ObjectName {
     pub version_id: Option<String>,
     /// The record is a deletion or a delete marker.
     pub is_deletion: bool,
+    /// The record is a version with a retention that has not passed, or with a legal hold.
+    pub is_locked: bool,
 }
 
 /// The progress of one pass of a salvage, through a disk or the cluster.
@@ -183,7 +185,8 @@ impl SalvageReport {
         let count = self.counts.entry(finding).or_default();
         *count += 1;
         let ((name, words), ObjectName { bucket, key, .. }) = (finding.words(), object);
-        let version = object.version_id.as_ref().map(|id| format!(" (version {id})"));
+        let lock = if object.is_locked { ", locked" } else { "" };
+        let version = object.version_id.as_ref().map(|id| format!(" (version {id}{lock})"));
         let what = if object.is_deletion { "the deletion of " } else { "" };
         let text = match *count {
             ..=LISTED_MAX => format!("{words} {what}hf://{bucket}/{key}{}", version.unwrap_or_default()),
@@ -194,7 +197,7 @@ impl SalvageReport {
         let value = || {
             json!({
                 "finding": name, "bucket": bucket, "key": key, "version_id": object.version_id,
-                "is_deletion": object.is_deletion,
+                "is_deletion": object.is_deletion, "is_locked": object.is_locked,
             })
         };
         let mut print = || self.out.line(&text, value).and_then(|()| self.out.flush());

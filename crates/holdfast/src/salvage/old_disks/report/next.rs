@@ -55,12 +55,15 @@ impl SalvageReport {
             ),
             _ if self.count(ObjectFinding::WithoutBucket) > 0 => (
                 format!(
-                    "the cluster has lost the bucket or the versioning of {}",
+                    "the cluster has lost the bucket, the versioning or the object lock of {}",
                     amount(self.count(ObjectFinding::WithoutBucket), "record")
                 ),
                 Advice::first([
                     AdviceStep::new(StepKind::CreateBucket, "create the buckets above again"),
-                    AdviceStep::new(StepKind::EnableVersioning, "enable versioning where a version is named"),
+                    AdviceStep::new(
+                        StepKind::EnableVersioning,
+                        "enable versioning where a version is named, and object lock where one is locked",
+                    ),
                     self.again(&[]),
                 ]),
             ),
