@@ -91,7 +91,7 @@ def test_every_empty_variable_is_unset(servers):
     empty = dict.fromkeys(re.findall(r"env: (\w+)", helps), "")
     assert len(empty) > 70
     servers.start("--data=data", "--found=1", variables=empty)
-    assert "HOLDFAST_MASTER_KEY_FILE is empty" in servers.log.read_text()
+    assert all(f"HOLDFAST_{name} is empty" in servers.log.read_text() for name in ("MASTER_KEY_FILE", "TLS_CERT"))
     for command in ("mb hf://box", "cluster status", "health", "env"):
         done = servers.run(*command.split(), variables=empty | {"HOLDFAST_DATA": "data"})
         assert done.returncode == 0, f"{command}: {done.stdout}"

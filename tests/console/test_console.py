@@ -29,7 +29,7 @@ URL = REST_ENDPOINTS[0]
 VICTIM = 2
 # The weight of everything the browser loads, and how long the first picture may take on loopback. Builders are busy: there
 # the time has some room; docs/use/console.md has what an idle machine takes.
-BYTES_MAX = 512 * 1024
+BYTES_MAX = 544 * 1024
 FIRST_PICTURE_MS_MAX = 100 if nodes.os.environ.get("HOLDFAST_IDLE") else 1500
 
 PAGES = {

@@ -136,8 +136,8 @@ def test_a_denial_of_kms_is_reported_wherever_it_is_stored(site, iam):
     iam.put_user_policy(UserName="ann", PolicyName="stop", PolicyDocument=no_kms)
     assert iam.get_user_policy(UserName="ann", PolicyName="stop")["PolicyDocument"] == json.loads(no_kms)
     assert "the inline policy stop: in statement 1, a Deny of kms:Decrypt stops nothing" in site.holdfast("user", "show", "ann").stderr
-    with pytest.raises(ClientError, match="MalformedPolicy.*kms:Decrypt stops nothing"):
-        temporary_key(site.cluster.s3_endpoints[0], key, Policy=no_kms)
+    # Release 0.5.0 gave a temporary key for such a policy, so that must keep working.
+    assert temporary_key(site.cluster.s3_endpoints[0], key, Policy=no_kms)
     for method, path, body in ways_to_set(site, "ann", no_kms):
         site.rest(method, f"/v1/{path}", body)
     assert "kms:Decrypt stops nothing" in site.holdfast("group", "show", "ann").stderr

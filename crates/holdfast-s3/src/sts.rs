@@ -180,12 +180,7 @@ pub fn session_policy(text: &str, dialects: &[Dialect]) -> S3Result<String> {
         return Ok(translation);
     }
     let parsed = AccessPolicy::parse(text, PolicyHolder::AccessKey).map_err(malformed)?;
-    // In MinIO's dialect, the actions of KMS concern only its own API, and not objects.
-    if has_minio {
-        parsed.require_enforceable(text, None).map_err(malformed)?;
-    } else {
-        parsed.require_flawless().map_err(malformed)?;
-    }
+    parsed.require_enforceable(text, None).map_err(malformed)?;
     let mut policy: Value = serde_json::from_str(text).unwrap_or_default();
     if has_minio && denials_in(text).is_some() {
         let denials = translate_denials(text);

@@ -60,8 +60,6 @@ export async function isText(bucket, key, version, options) {
   return version.size <= TEXT_MAX && !/[\0-\x08\x0e-\x1a\x1c-\x1f\ufffd]/.test(await readText(bucket, key, version, options));
 }
 
-export const isImage = (version, key) => IMAGE.test(typeOf(version, key));
-
 async function text(bucket, key, version, options) {
   let shown = await readText(bucket, key, version, options);
   if (typeOf(version, key) === "application/json" && version.size <= TEXT_MAX) {

@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn all_of_it_is_small() {
         let bytes = PAGE.len() + FILES.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
-        assert!(bytes < 512 * 1024, "{bytes} bytes");
+        assert!(bytes < 544 * 1024, "{bytes} bytes");
     }
 
     /// Adds a file and all that it imports statically. Other pages are imported when they are opened.

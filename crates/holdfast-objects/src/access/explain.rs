@@ -490,7 +490,7 @@ mod tests {
             let question = Question {
                 key_id: "",
                 action,
-                bucket: "b",
+                bucket: "box",
                 key: "k",
                 version: None,
                 address: None,

@@ -61,6 +61,8 @@ pub async fn change_versioning(
     };
     let resumes = change.enabled == Some(true) && bucket.settings.versioning == Versioning::Suspended;
     if resumes {
+        // A change that is refused must end no key.
+        apply(bucket)?;
         end_overwritten_views(backend, bucket).await?;
     }
     let refusal = Mutex::new(None);

@@ -42,11 +42,6 @@ impl AccessPolicy {
         }
     }
 
-    /// Refuses a session's policy with any flaw. No server stores it, so the status could not report it.
-    pub(crate) fn require_flawless(&self) -> S3Result<()> {
-        self.flaws().next().map_or(Ok(()), |why| Err(malformed(why)))
-    }
-
     /// Parses a policy that was accepted before, perhaps by an earlier release. Its faults become warnings.
     pub fn stored(text: &str, holder: PolicyHolder<'_>) -> S3Result<Self> {
         let mut findings = Findings::default();

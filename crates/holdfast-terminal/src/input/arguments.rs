@@ -60,6 +60,11 @@ pub fn group_name(text: &str) -> Result<String, String> {
     Ok(name.to_owned())
 }
 
+/// Reads an argument that is the name or the ARN of a webhook. The server checks the name.
+pub fn webhook_name(text: &str) -> Result<String, String> {
+    Ok(text.strip_prefix("arn:aws:sqs:::").unwrap_or(text).to_owned())
+}
+
 /// Reads an argument that is the name or the ARN of a policy.
 pub fn policy_name(text: &str) -> Result<String, String> {
     let name = name_in_arn("policy", text).unwrap_or(text);

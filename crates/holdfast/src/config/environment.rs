@@ -104,6 +104,17 @@ pub fn empty_master_key_warning(settings: &NodeSettings) -> Option<String> {
     })
 }
 
+/// A warning if an empty variable, taken as unset, leaves the server without TLS.
+pub fn empty_tls_warning(settings: &NodeSettings) -> Option<String> {
+    let names = ["HOLDFAST_TLS_CERT", "HOLDFAST_TLS_AUTO"];
+    let name = names.into_iter().find(|name| is_empty_variable(name))?;
+    (settings.tls_cert.is_none() && settings.tls_auto.is_none()).then(|| {
+        format!(
+            "the variable {name} is empty and counts as unset, so this server has no TLS: give it a value, or remove it"
+        )
+    })
+}
+
 fn collect_variables(command: &Command, names: &mut BTreeSet<String>) {
     names.extend(
         command

@@ -52,9 +52,7 @@ pub fn resolve(settings: NodeSettings) -> Result<ServerConfig, Failure> {
 
 /// Like [`resolve`], for a `--data` that has already been expanded to `directories`.
 pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Result<ServerConfig, Failure> {
-    let mut warnings = slips::correct(&mut settings);
-    slips::fall_back_to_ipv4(&mut settings, &mut warnings);
-    warnings.extend(slips::tilde_folder(&directories));
+    let mut warnings = correct_slips(&mut settings, &directories);
     let bind = settings.bind.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let s3_bind = settings.s3_bind.unwrap_or(SocketAddr::new(bind, S3_PORT));
     let rest_bind = settings.rest_bind.unwrap_or(SocketAddr::new(bind, REST_PORT));
@@ -152,6 +150,14 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
     };
     worker::check_ports(&config)?;
     Ok(config)
+}
+
+/// Returns a warning for each correction.
+fn correct_slips(settings: &mut NodeSettings, directories: &[PathBuf]) -> Vec<String> {
+    let mut warnings = slips::correct(settings);
+    slips::fall_back_to_ipv4(settings, &mut warnings);
+    warnings.extend(slips::tilde_folder(directories));
+    warnings
 }
 
 fn is_witness(settings: &NodeSettings, directories: &[PathBuf]) -> Result<bool, Failure> {

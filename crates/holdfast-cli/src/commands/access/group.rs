@@ -1,6 +1,7 @@
 //! `group`: creates, shows and deletes groups of users, and changes their members.
 
 use clap::{Args, Subcommand};
+use holdfast_client::ErrorKind;
 use holdfast_client::field;
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::identity::{DISABLED, ENABLED, GroupChange, GroupJson, GroupList, NewGroup, UserChange};
@@ -119,7 +120,7 @@ pub async fn run(command: GroupCommand, json: bool) -> Result<(), Failure> {
             change_members(&members, &change, &mut out).await?;
         }
         GroupCommand::Remove(members) => {
-            require_group(&members).await?;
+            warn_of_missing_group(&members).await?;
             let mut change = UserChange::default();
             change.leave = vec![members.group.clone()];
             change_members(&members, &change, &mut out).await?;
@@ -153,20 +154,17 @@ async fn create(args: &GroupCreateArgs, out: &mut Printer) -> Result<(), Failure
     print(&answer, &text, out)
 }
 
-/// Fails for a mistyped group. The server takes leaving it for a success, while the users stay in the real one.
-async fn require_group(args: &MemberArgs) -> Result<(), Failure> {
-    let rest = args.rest.client()?;
-    let Err(error) = rest.group(&args.group).await else {
-        return Ok(());
-    };
-    // A user who has joined a group during its deletion must still be able to leave it.
-    for name in &args.users {
-        let users = rest.user_in_detail(name).await?.into_typed().users;
-        if users.iter().any(|user| user.groups.contains(&args.group)) {
-            return Ok(());
-        }
+/// The server takes leaving a mistyped group for a success, while the users stay in the real one. That is no failure,
+/// because a script may repeat the command after the group's deletion.
+async fn warn_of_missing_group(args: &MemberArgs) -> Result<(), Failure> {
+    let found = args.rest.client()?.group(&args.group).await;
+    if found.is_err_and(|error| matches!(error.kind, ErrorKind::NotFound)) {
+        let group = &args.group;
+        print_warnings(&[format!(
+            "the group {group} does not exist; `holdfast group list` has the names"
+        )]);
     }
-    Err(or_too_old(error))
+    Ok(())
 }
 
 /// Adds users to a group or removes them, with one request each, because membership is stored with the user.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, Subcommand};
+use holdfast_client::ErrorKind;
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::identity::{GroupChange, NewPolicy, PolicyJson, PolicyList, UserChange};
@@ -213,8 +214,8 @@ fn print(answer: &RestAnswer<PolicyList>, text: &str, out: &mut Printer) -> Resu
     out.lines(text, || answer.json()["policies"][0].clone())
 }
 
-/// Fails if detaching would change nothing although the rights stay: for a mistyped policy, and for one that the user
-/// has only through a group.
+/// Fails for a policy that the user has only through a group, so that its rights stay. A missing policy is only a
+/// warning, because a script may repeat the command after its deletion.
 async fn require_detachable(args: &AttachmentArgs) -> Result<(), Failure> {
     let (rest, mut attached, mut groups) = (args.rest.client()?, Vec::new(), Vec::new());
     if let Some(name) = &args.user {
@@ -227,7 +228,15 @@ async fn require_detachable(args: &AttachmentArgs) -> Result<(), Failure> {
         }
     }
     for name in args.policies.iter().filter(|name| !attached.contains(name)) {
-        let found = rest.policy(name).await.map_err(or_too_old)?.into_typed().policies;
+        let found = match rest.policy(name).await {
+            Err(error) if matches!(error.kind, ErrorKind::NotFound) => {
+                print_warnings(&[format!(
+                    "the policy {name} does not exist; `holdfast policy list` has the names"
+                )]);
+                continue;
+            }
+            found => found.map_err(or_too_old)?.into_typed().policies,
+        };
         let mut holders = found.iter().flat_map(|policy| &policy.groups);
         if let (Some(user), Some(group)) = (&args.user, holders.find(|group| groups.contains(group))) {
             return Err(Failure::new(

@@ -7,7 +7,7 @@ use holdfast_client::types::audit::{AuditOptions, AuditStatus};
 use holdfast_s3::admin::slips::prefix_warning;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
-use holdfast_terminal::input::arguments::bucket_name;
+use holdfast_terminal::input::arguments::{bucket_name, webhook_name};
 use holdfast_terminal::input::duration;
 use holdfast_terminal::print::{Printer, print_warnings, short_date};
 use holdfast_terminal::wording::amount;
@@ -41,7 +41,7 @@ enum AuditCommand {
         #[arg(long, requires = "bucket")]
         prefix: Option<String>,
         /// Also send the records to this webhook of `holdfast webhook set`
-        #[arg(long, value_name = "NAME", conflicts_with = "bucket")]
+        #[arg(long, value_name = "NAME", conflicts_with = "bucket", value_parser = webhook_name)]
         webhook: Option<String>,
         /// How long the cluster keeps records for searches [default: as before, and 30d at first]
         #[arg(long, value_name = "DAYS", value_parser = days)]

@@ -126,11 +126,17 @@ impl RuleFlag {
 }
 
 impl RuleRequest<'_> {
+    /// Whether `off` ends a rule without `--all-rules`. Ending a lifecycle rule only keeps more, so those of longer
+    /// prefixes end too. Ending a replication or a notification loses what it would have sent.
+    fn ends_by_default(self, rule: &Value) -> bool {
+        self.flag.has_set(rule) && (self.flag.action().is_some() || prefix_of(rule) == self.prefix)
+    }
+
     /// Applies `off` to the rules for the prefix and for longer ones. A configuration without rules becomes null.
     pub fn end_rules(self, configuration: &mut Value, ends_all: bool) {
         let Self { flag, prefix, .. } = self;
         let is_meant = |rule: &Value| {
-            flag.is_done_by(rule) && prefix_of(rule).starts_with(prefix) && (ends_all || flag.has_set(rule))
+            flag.is_done_by(rule) && prefix_of(rule).starts_with(prefix) && (ends_all || self.ends_by_default(rule))
         };
         let Some(fields) = configuration.as_object_mut() else {
             return;
@@ -166,11 +172,15 @@ impl RuleRequest<'_> {
         };
         let is_wider = widest.len() < self.prefix.len();
         let mut command = format!("holdfast bucket set {bucket} --{} off", flag.name());
-        match if is_wider { widest } else { self.prefix } {
+        let prefix = if is_wider { widest } else { self.prefix };
+        match prefix {
             "" => {}
             prefix => command += &format!(" --prefix='{}'", prefix.replace('\'', r"'\''")),
         }
-        if others.iter().any(|rule| !flag.has_set(rule)) {
+        if others
+            .iter()
+            .any(|rule| !RuleRequest { prefix, ..self }.ends_by_default(rule))
+        {
             command += " --all-rules";
         }
         let next = match (is_wider, self.days) {

@@ -26,7 +26,7 @@ use holdfast_s3::configuration::{BucketProperty, ConfigurationKind};
 use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::{Changes, Exit, Failure};
-use holdfast_terminal::input::arguments::{OFF, OrOff, bucket_name, count, or_off, size};
+use holdfast_terminal::input::arguments::{OFF, OrOff, bucket_name, count, or_off, size, webhook_name};
 use holdfast_terminal::input::duration;
 use holdfast_terminal::print::{Printer, escape_control, note, print_warnings};
 use serde_json::{Value, json};
@@ -70,7 +70,7 @@ pub struct BucketSetArgs {
     #[arg(long, value_name = "DAYS", value_parser = days)]
     abort_uploads: Option<OrOff<u64>>,
     /// Send an event to this webhook for each new, deleted or expired object; or off
-    #[arg(long, value_name = "WEBHOOK", value_parser = |text: &str| or_off(text, |name| Ok(name.to_owned())))]
+    #[arg(long, value_name = "WEBHOOK", value_parser = |text: &str| or_off(text, webhook_name))]
     notify: Option<OrOff<String>>,
     /// Send all objects to this bucket of a remote, now and after each write; or off
     #[arg(long, value_name = "REMOTE/BUCKET", value_parser = replication_target)]

@@ -9,6 +9,7 @@ use holdfast_client::types::webhooks::{WebhookJson, WebhookSummary};
 use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::connection::RestArgs;
 use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::arguments::webhook_name;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::input::secret_file::{read_argument, read_lines_argument};
 use holdfast_terminal::print::{Printer, print_warnings, short_date, table};
@@ -19,6 +20,7 @@ pub enum WebhookCommand {
     /// Add a webhook or replace all its settings, and print its ARN
     Set {
         /// Name of the webhook, for `holdfast bucket set --notify`
+        #[arg(value_parser = webhook_name)]
         name: String,
         /// The URL that gets one POST for each event, or `nats://USER@HOST:PORT/SUBJECT`
         ///
@@ -52,6 +54,7 @@ pub enum WebhookCommand {
     /// Let a node send a test event, and say why it fails
     Test {
         /// Name of the webhook
+        #[arg(value_parser = webhook_name)]
         name: String,
         #[command(flatten)]
         rest: RestArgs,
@@ -59,6 +62,7 @@ pub enum WebhookCommand {
     /// Delete a webhook, and drop the events that wait for it
     Delete {
         /// Name of the webhook
+        #[arg(value_parser = webhook_name)]
         name: String,
         /// Do not ask, even if events wait
         #[arg(short, long)]

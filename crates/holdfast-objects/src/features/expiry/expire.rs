@@ -72,7 +72,7 @@ impl Successor {
 
 /// The time from which a version ages. A tick that is later than the version's date shows that some clock was wrong. Once
 /// the tick has passed, that may be the clock which gave the date, so the later time counts (rule D1).
-fn aging_since_ms(dot: Dot, modified_ms: u64) -> u64 {
+pub(super) fn aging_since_ms(dot: Dot, modified_ms: u64) -> u64 {
     let tick_ms = dot.tick.millis();
     if tick_ms > modified_ms && !dot.is_imported() && tick_ms <= unix_ms() {
         tick_ms

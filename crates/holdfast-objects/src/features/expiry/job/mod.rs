@@ -26,7 +26,7 @@ use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use metrics::{counter, describe_counter};
 use tracing::{info, warn};
 
-use super::expire::{expire, expire_noncurrent};
+use super::expire::{aging_since_ms, expire, expire_noncurrent};
 use super::version_walk::VersionWalk;
 use super::{Successor, earliest_expiration};
 use crate::access::audited::AuditedKey;
@@ -430,7 +430,10 @@ impl ExpiryPass {
                 let earliest = earliest_expiration(backend, bucket, rules, version, successor);
                 if !is_needed && earliest.is_some_and(|earliest| earliest.at_ms <= self.at_ms) {
                     let is_unsent = |unsent: &UnsentVersions| {
-                        unsent.holds(version.key, version.modified_ms, version.is_marker, successor.is_none())
+                        let holds =
+                            |date_ms| unsent.holds(version.key, date_ms, version.is_marker, successor.is_none());
+                        // A clock that was behind may have dated the version before the replication began.
+                        holds(version.modified_ms) || holds(aging_since_ms(version.rank.dot, version.modified_ms))
                     };
                     if self.unsent.as_ref().is_some_and(is_unsent) {
                         // Newer versions must not expire either: this unreplicated one ages from the next newer one.
