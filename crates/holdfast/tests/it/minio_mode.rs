@@ -49,7 +49,7 @@ fn directories_and_variables_become_buckets_and_a_deleted_one_stays_deleted() {
     node.says(&format!("{root} ls"), 0, &["kept", "media", "store"]);
     let public = node.get(0, "/media", "origin: https://example.org");
     assert!(
-        public.starts_with("HTTP/1.1 200") && public.contains("access-control-allow-origin"),
+        public.starts_with("HTTP/1.1 200") && public.contains("Access-Control-Allow-Origin"),
         "{public}"
     );
     assert!(node.get(0, "/store", "accept: */*").starts_with("HTTP/1.1 403"));

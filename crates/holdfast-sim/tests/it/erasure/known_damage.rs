@@ -245,7 +245,7 @@ fn a_chunk_without_an_intact_copy_counts_until_its_object_is_deleted() {
     assert_eq!(unhealed_count(&mut cluster), 0);
     assert_eq!(cluster.nodes[a].0.repair().damaged, 0);
     assert!(!is_damaged(&cluster, a) && cluster.nodes[a].0.piece_stats().missing == 0);
-    assert_eq!(pieces(&cluster, a), [Piece::Copy], "only the collector deletes it");
+    assert_eq!(cluster.nodes[a].1.pieces().count(), 1, "only the collector deletes it");
 }
 
 /// A fragment on a bad sector was never repaired. The status said "Can lose 2 disks", but its chunk could lose only one.

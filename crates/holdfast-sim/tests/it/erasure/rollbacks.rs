@@ -337,6 +337,7 @@ fn old_rows_need_a_salvage_only_if_they_are_older_than_a_giving_up() {
         roll_back(&mut cluster, snapshots);
         assert_eq!(cluster.nodes[d].0.trust(), Trust::Sound);
         assert_eq!(cluster.notices.contains(&Notice::OldRowsNeedSalvage), is_older);
+        cluster.feed(d, Input::OldRowsMarked);
     }
 }
 
