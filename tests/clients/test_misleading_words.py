@@ -11,7 +11,8 @@ from fixtures.site import Site
 def test_the_secret_for_joining_has_its_own_name(site: Site) -> None:
     """After the file of --cluster-secret-file had leaked, "Replaced cluster-secret." seemed to end it, but meant another secret."""
     listed = {one["name"]: one["about"] for one in map(json.loads, site.holdfast("secret", "list", "--json").stdout.splitlines())}
-    assert "not the one in --cluster-secret-file" in listed["cluster-secret"] and "--cluster-secret-file" in listed["join-secret"]
+    assert "not the one in --cluster-secret-file" in listed["cluster-secret"] and "join-secret" not in listed
+    assert "--cluster-secret-file" in site.holdfast("secret", "list").stdout.partition("join-secret")[2]
     refused = site.holdfast("secret", "replace", "join-secret", check=False)
     assert refused.returncode != 0 and "into that file on every node" in refused.stderr
     site.holdfast("secret", "replace", "gateway-token")

@@ -43,10 +43,6 @@ const SECRETS: &[(&str, &str)] = &[
         CLUSTER_SECRET,
         "seals gossip and context tokens; made by the cluster, and not the one in --cluster-secret-file",
     ),
-    (
-        JOIN_SECRET,
-        "the one in --cluster-secret-file, if the nodes have that; admits nodes, and is replaced in that file",
-    ),
     (CERTIFICATES, "the authority, and the keys of nodes and gateways"),
     (MASTER_KEY, "wraps the keys of encrypted objects"),
 ];

@@ -47,8 +47,8 @@ async function secretsSheet(signal) {
   });
   const refresh = () => get("/v1/secrets", {}, signal).then((/** @type {{ secrets: Secret[] }} */ { secrets }) => {
     put(list, table("All secrets", [["Name", "break"], ["Purpose", "optional"], ["Replaced"], actionsColumn()],
-      secrets.map((one) => (one.name === "join-secret" ? [one.name, one.about, "by hand, in each node's --cluster-secret-file", ""]
-        : [one.name, one.about, one.progress ?? (one.replaced ? when(one.replaced) : "never"), rowButton("Replace", one.name, () => replace(one.name), true)]))));
+      [...secrets.map((one) => [one.name, one.about, one.progress ?? (one.replaced ? when(one.replaced) : "never"), rowButton("Replace", one.name, () => replace(one.name), true)]),
+        ["join-secret", "admits nodes, if they have it", "by hand, in each node's --cluster-secret-file", ""]]));
   }, (problem) => put(list, problemSheet(problem, refresh)));
   await refresh();
   return h("section", { class: "sheet", "aria-label": "Secrets of the cluster" }, h("h2", {}, "Secrets of the cluster"),

@@ -86,14 +86,17 @@ pub async fn run(command: SecretCommand, json: bool) -> Result<(), Failure> {
             let answer = rest.client()?.secrets().await?;
             let mut rows = table(&["secret", "replaced", "what it is for"]);
             for secret in field!(answer.secrets).items() {
-                let undated = if secret.name == JOIN_SECRET { "unknown" } else { "never" };
-                let replaced = (secret.replaced.as_deref()).map_or_else(|| undated.to_owned(), short_date);
+                let replaced = (secret.replaced.as_deref()).map_or_else(|| "never".to_owned(), short_date);
                 let replaced = secret.progress.clone().unwrap_or(replaced);
                 rows.add([secret.name.clone(), replaced, secret.about.clone()]);
                 if json {
                     out.line("", || secret.json().clone())?;
                 }
             }
+            // Only the table has this row, because a program may replace every secret that the JSON lists.
+            let about =
+                "the one in --cluster-secret-file, if the nodes have that; admits nodes, and is replaced in that file";
+            rows.add([JOIN_SECRET, "unknown", about].map(str::to_owned));
             if !json {
                 out.lines(rows, || Value::Null)?;
             }
