@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_core::layout::Layout;
 use holdfast_core::registry::Registry;
 use holdfast_core::types::context::Context;
-use holdfast_core::types::ids::{ActorId, Dot, NodeId, RequestId, Tick};
+use holdfast_core::types::ids::{ActorId, Dot, NodeId, RequestId, SYSTEM_BUCKET, Tick};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
 use holdfast_core::types::record::Sibling;
@@ -157,6 +157,9 @@ impl Monitor {
     pub fn row_written(&mut self, now_us: u64, node: NodeIx, actor: ActorId, cause: Cause, change: &RowChange) {
         if change.space == Space::Uploads {
             return self.upload_written(now_us, node, change);
+        }
+        if change.after.is_some() && is_record_of_giving_up(&change.key) {
+            return;
         }
         if self.truth.key_of_row(&change.key).is_some() {
             return self.record_written(now_us, node, actor, cause, change);
@@ -363,4 +366,10 @@ impl Monitor {
             self.coverage.note(Situation::LifeRenewed);
         }
     }
+}
+
+/// Whether this is the key of the one setting that members write by themselves, when they give up (rule U3).
+fn is_record_of_giving_up(row_key: &[u8]) -> bool {
+    Place::parse(row_key)
+        .is_some_and(|(place, _)| place.bucket == SYSTEM_BUCKET && place.key.starts_with("s/replaced/given-up/"))
 }
