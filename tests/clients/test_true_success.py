@@ -69,7 +69,7 @@ def test_off_ends_the_rules_of_all_prefixes_within_its_own(site, bucket, flag):
         site.holdfast("bucket", "set", bucket, flag, VALUES[flag], "--prefix", prefix)
     off = ["off", *["--all-rules"] * (flag not in ACTIONS)]
     if flag not in ACTIONS:
-        refused = change(site, bucket, flag, "off")
+        refused = change(site, bucket, flag, "off", "--prefix", "logs/")
         assert refused.returncode == FAILED and "--all-rules" in refused.stderr, "what is not sent meanwhile would be lost"
     assert change(site, bucket, flag, *off, "--dry-run").returncode == 0
     assert prefixes(site, bucket, flag) == ["logs/a/", "logs/b/", "tmp/"]

@@ -40,7 +40,7 @@ pub enum WebhookCommand {
         #[arg(long, value_name = "EVENTS")]
         backlog_max: Option<NonZeroU64>,
         /// Do not ask, even if `jetstream=off` would lose events that wait
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
         rest: RestArgs,
