@@ -3,6 +3,7 @@
 
 use crate::exemptions::ExemptionCounts;
 use crate::factors::{Factor, FactorSet, FaultKind, Feature};
+use crate::judgements::JudgementCounts;
 use crate::listed_enum::listed_enum;
 use crate::pairs::{PairTable, pairs_of};
 
@@ -434,6 +435,7 @@ pub struct Coverage {
     /// The kinds of fault that have struck in one seed.
     struck: FactorSet,
     pub exemptions: ExemptionCounts,
+    pub judgements: JudgementCounts,
 }
 
 impl Default for Coverage {
@@ -442,6 +444,7 @@ impl Default for Coverage {
             counts: [0; Situation::ALL.len()],
             struck: FactorSet::default(),
             exemptions: ExemptionCounts::default(),
+            judgements: JudgementCounts::default(),
         }
     }
 }
@@ -491,6 +494,7 @@ impl Coverage {
 
     pub fn merge(&mut self, other: &Self) {
         self.exemptions.merge(&other.exemptions);
+        self.judgements.merge(&other.judgements);
         for (own, theirs) in self.counts.iter_mut().zip(&other.counts) {
             *own += theirs;
         }
@@ -502,7 +506,9 @@ impl Coverage {
         let lines = situations
             .iter()
             .map(|what| format!("  {:<22} {:>12}\n", format!("{what:?}"), self.count(*what)));
-        lines.chain([self.exemptions.table()]).collect()
+        lines
+            .chain([self.judgements.table(), self.exemptions.table()])
+            .collect()
     }
 }
 

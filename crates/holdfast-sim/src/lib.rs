@@ -10,10 +10,12 @@
 pub mod coverage;
 pub mod exemptions;
 pub mod factors;
+pub mod judgements;
 mod listed_enum;
 pub mod observation;
 pub mod pairs;
 pub mod plan;
+pub mod promise;
 pub mod rng;
 pub mod trace;
 pub mod trace_text;

@@ -58,7 +58,8 @@ const CHORD_SIZES: u64 = 14;
 /// Every planted fault must be noticed within this many seeds.
 const PLANTED_SEEDS_MAX: u64 = 1_000;
 
-/// With at least this many seeds, every situation but the rare ones must have been met.
+/// With at least this many seeds, every situation but the rare ones must have been met, and every checker must
+/// have judged.
 const COVERAGE_SEEDS_MIN: u64 = 300;
 
 /// Flags that force a feature on.
@@ -286,7 +287,12 @@ fn print_coverage(arguments: &Arguments, total: &SoakReport, forced: Forced) -> 
     if !unmet.is_empty() {
         println!("these situations were never met, so their checks prove nothing: {unmet:?}");
     }
-    unmet.is_empty() && (!demands_all || total.pairs.missing(&factors, &impossible).is_empty())
+    let mut idle = total.coverage.judgements.never_judged();
+    idle.retain(|_| demands_all || demands_usual);
+    if !idle.is_empty() {
+        println!("these checkers never judged, so they prove nothing: {idle:?}");
+    }
+    unmet.is_empty() && idle.is_empty() && (!demands_all || total.pairs.missing(&factors, &impossible).is_empty())
 }
 
 fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {

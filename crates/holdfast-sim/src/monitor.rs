@@ -75,7 +75,19 @@ impl Monitor {
         }
     }
 
+    /// Counts a judgement that found the promise kept.
+    pub fn kept(&mut self, promise: Promise) {
+        self.coverage.judgements.note_judged(promise);
+    }
+
+    /// Counts a case that the promise covers, but that its checker cannot judge.
+    pub fn decline(&mut self, promise: Promise, reason: &'static str) {
+        self.coverage.judgements.note_declined(promise, reason);
+    }
+
+    /// Counts a judgement that found the promise broken.
     pub fn violated(&mut self, now_us: u64, promise: Promise, what: String) {
+        self.coverage.judgements.note_judged(promise);
         self.trace.line(now_us, || format!("VIOLATION {promise:?}: {what}"));
         if self.violations.len() < VIOLATIONS_MAX {
             self.violations.push(Violation {
@@ -86,19 +98,21 @@ impl Monitor {
         }
     }
 
-    /// Reports what a checker found, if anything.
+    /// Counts a judgement, and reports what the checker found, if anything.
     pub fn report(&mut self, now_us: u64, promise: Promise, found: Option<String>) {
-        if let Some(what) = found {
-            self.violated(now_us, promise, what);
+        match found {
+            Some(what) => self.violated(now_us, promise, what),
+            None => self.kept(promise),
         }
     }
 
-    /// Reports what a checker found, or counts the exemption that excuses it.
+    /// Counts a judgement, and reports what the checker found or counts the exemption that excuses it.
     pub fn report_unless(&mut self, now_us: u64, promise: Promise, found: Option<String>, excuse: Option<Exemption>) {
         match (found, excuse) {
             (Some(what), Some(exemption)) => {
                 self.trace.line(now_us, || format!("EXEMPTION {exemption:?}: {what}"));
                 self.coverage.exemptions.note(exemption);
+                self.kept(promise);
             }
             (found, _) => self.report(now_us, promise, found),
         }

@@ -142,6 +142,7 @@ impl Run {
         if !self.is_over() {
             self.check_effort();
         }
+        self.monitor.kept(Promise::NoPanic);
         SeedReport {
             seed: self.seed,
             simulated_us: self.world.now_us,
@@ -451,6 +452,7 @@ impl Run {
                 }
             }
         }
+        self.monitor.kept(Promise::Responsive);
         true
     }
 

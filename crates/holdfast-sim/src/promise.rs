@@ -1,0 +1,208 @@
+//! The promises of the cluster. Each has a checker in `checkers/`.
+
+use crate::listed_enum::listed_enum;
+
+listed_enum! {
+    pub enum Promise {
+        /// An acknowledged write is present, or something that replaced it.
+        AckedKept,
+        /// An acknowledged write is synced on W homes or their stand-ins, the coordinator included
+        /// (rule Q1). Where members are disks, these lie on enough hosts (rule K6).
+        SyncedAcks,
+        /// The loss of one of three or more hosts would cost no acknowledged write (rule K6).
+        HostLossSurvived,
+        /// A node that reaches enough hosts refuses no write for lack of them (rule K6).
+        HostsSuffice,
+        /// A write does not return to a stand-in that has refused it for a full disk (rules H1, P2).
+        RefusalsHeeded,
+        /// A hint is kept until its home has it on disk (rule H3).
+        HintsKept,
+        /// A blind write covers every write that was acknowledged before it began (rule D4).
+        BlindReplaces,
+        /// A home shows its context to a put that has missed a sibling, or that covers earlier attempts (rules D4, D7).
+        SiblingsReported,
+        /// The next fan-out of a put covers the contexts and ticks that homes have reported (rules D4, V3).
+        ReportsCovered,
+        /// A forwarded write names the highest tick granted to any earlier home that has not refused it (rule D7).
+        AttemptsCovered,
+        /// A version keeps its rank once a condition has found it, or at the process that acknowledged it (rules V3, V7).
+        RanksKept,
+        /// No read shows what an acknowledged write replaced.
+        ReplacedNeverReturns,
+        /// A node whose clock is off begins no write that another home can begin (rule S4).
+        RightClockFirst,
+        /// A dot never names two values, and its issuer writes it first (rule D1).
+        OneDotOneValue,
+        /// A copy covers every dot issued in its life (rule D2).
+        LifeCovers,
+        /// A context claims nothing that its holder did not see or replace (rules D2, D3).
+        HonestContexts,
+        /// A retry that finds its write makes no second sibling (rule D7).
+        OneWriteOneSibling,
+        /// A write that was reported as *nothing changed* never appears.
+        HonestAnswers,
+        /// Bytes read are the bytes written.
+        BytesMatch,
+        /// A stand-in answers a read only for homes that cannot be reached (rule Q3).
+        HomesFirst,
+        /// With stand-ins, a read misses an acknowledged write only in the cases that the manual lists (rules Q3, Q6, H4).
+        ReadsCurrent,
+        /// A get reads the hints that its coordinator holds or must know of, or names their holders as unheard (rule Q3).
+        HintsRead,
+        /// A listing shows what gets would find (rule Q4).
+        ListingsMatch,
+        /// A member's reply to a listing has every live key of the range that it has scanned (rules Q4, X3).
+        ScansComplete,
+        /// Chunks are removed only if no disk names them (rules D10, G1).
+        LiveChunksKept,
+        /// Chunks that nothing names and nobody can commit any more are removed (rule D10).
+        GarbageRemoved,
+        /// What a deletion replaced does not return after the tombstone was removed (rule G3).
+        ForgottenNeverReturns,
+        /// Uploads and parts are kept until they are closed, and then stay closed.
+        UploadsKept,
+        /// Bit rot on one disk is found, and repaired from the others.
+        RotRepaired,
+        /// A member replaces an unreadable record only after it has read all other homes (rule D2).
+        AllHomesRead,
+        /// After all faults have ended, all homes hold the same.
+        Converged,
+        /// After all faults have ended, every request is answered, and then the cluster becomes silent.
+        Responsive,
+        /// A healthy member that can be reached is not seen as down (rules F1 to F3).
+        HealthySeenUp,
+        /// A dead member is seen as down (rule F1).
+        DeadSeenDown,
+        /// A member whose disk has failed counts as down, and the autopilot replaces it (rules K2, K3).
+        FailedDiskReplaced,
+        /// What members announce, and what operators say of them, reaches everybody (rule F4).
+        FactsSpread,
+        /// A step reads only rows that were loaded for it, unless its disk has had damage (rule Q5).
+        LoadedFirst,
+        /// A message means the same after encoding and decoding.
+        WireFaithful,
+        NoPanic,
+        /// No deletion fails the check that a release makes just before it.
+        NoDeletionRefused,
+        /// The history of a key that only rounds write is linearizable.
+        Linearizable,
+        /// A round applies a request at most once, and never after refusing it.
+        OneOutcome,
+        /// A bucket has one creator, and is not deleted with an acknowledged object in it.
+        BucketsKept,
+        /// Each epoch has one layout, and an operator gets the one of the preview (rule L2).
+        OneLayoutPerEpoch,
+        /// A node never goes back to an older layout, unless it loses its disk (rule L4).
+        EpochsNeverFall,
+        /// Every layout spreads the homes over as many zones as it can, and gives a witness no chunks (rules L1, W2).
+        ZonesKept,
+        /// A layout is settled only when its read quorums find every acknowledged write (rule L3).
+        FilledFirst,
+        /// A former home drops a row only when all homes have it and an only home has read it, and keeps nothing in the end
+        /// (rules L5, U2).
+        HandedOver,
+        /// No request fails if changes of the members are the only disturbance.
+        ChangesUnnoticed,
+        /// An acknowledged version is neither lost nor hidden behind an older one (rules V2, V3, V7, V9).
+        VersionsKept,
+        /// No read shows a version that was removed, or a null version that was replaced (rules V2, V10).
+        RemovedNeverReturns,
+        /// All attempts at a put make one version, which no other put touches (rule V1).
+        OnePutOneVersion,
+        /// Homes refuse a write whose settings are older than a change of versioning (rule V4).
+        StaleSettingsRefused,
+        /// A read shows the last acknowledged tags of a version, or later ones (rule V6).
+        AmendmentsKept,
+        /// A locked version stays, and its lock is not weakened, unless that lock allows it (rule V8).
+        LocksKept,
+        /// The index of versions on each disk matches the records on that disk.
+        IndexFits,
+        /// An acknowledged chunk survives W − 1 lost disks, and after a drop those of a complete stripe (rules E3, E6, E8).
+        /// Beside a witness it lies on two machines (rule W3).
+        ChunksSurvive,
+        /// Every piece that a node stores encodes the written bytes (rule E4).
+        PiecesRight,
+        /// No read takes a chunk for lost that has survived (rules D11, E7).
+        SurvivorsFound,
+        /// A chunk is written while W nodes can be reached, whatever its code (rule E3).
+        ChunksWritable,
+        /// After all faults have ended, each home holds its piece, and no stray is left (rules E5, E6).
+        PiecesAtHome,
+        /// No loss that a node's budget allows would take an acknowledged write or chunk along (rule T1).
+        BudgetHolds,
+        /// After such a loss every request succeeds, if a majority is left (rules T1, T2, T3).
+        SurvivorsServe,
+        /// Half of a single machine serves gets, listings and chunks (rule T5).
+        HalvesRead,
+        /// A repaired cluster states its full budget (rules T1, T4).
+        BudgetRecovers,
+        /// No home lowers the ballot that it has promised, accepted or committed (rule C1).
+        VotesKept,
+        /// A round proposes and commits only after a majority of the homes has synced its votes (rules C1, C3).
+        MajorityVoted,
+        /// A home replaces a damaged register only after it has copied it from half of the homes (rule C6).
+        RegistersCopied,
+        /// A round decides only by versions that a majority will have when it answers (rules C3, V7).
+        JudgedVersionsSpread,
+        /// A member tells a collector of every part that its siblings, uploads and proposals name (rule D10).
+        NamesReported,
+        /// No garbage is deleted unless all members ran without hints of its partition for a whole gate (rule G1).
+        GateHeld,
+        /// A get without a quorum of homes answers only if observers vouch for the silent homes (rule Q6).
+        AbsenceProven,
+        /// A home confirms an acceptance only after it has synced it (rule C1).
+        VotesSynced,
+        /// A proposal carries the last round's receipts until a majority of the homes has stored them (rule C8).
+        ReceiptsKept,
+        /// A new home copies records, uploads and parts from each of its sources (rule L5).
+        AllSpacesFilled,
+        /// A lost disk counts again only after it has copied from half of the homes of each partition (rule S2).
+        RefillComplete,
+        /// Two members count as caught up only when both have the records that differed before they compared (rule A1).
+        CaughtUpEqual,
+        /// A proposer of a layout continues the highest proposal that a voter has reported (rule L2).
+        ProposalContinued,
+        /// A member stores a piece of which it is not the home only with a hint or a row of its worklist (rules E3, E6).
+        StraysListed,
+    }
+}
+
+impl Promise {
+    /// Whether clients could notice the violation. The other checkers look inside, so they find a
+    /// fault sooner.
+    #[must_use]
+    pub const fn is_visible(self) -> bool {
+        matches!(
+            self,
+            Self::AckedKept
+                | Self::BlindReplaces
+                | Self::ReplacedNeverReturns
+                | Self::HonestAnswers
+                | Self::BytesMatch
+                | Self::ReadsCurrent
+                | Self::ListingsMatch
+                | Self::UploadsKept
+                | Self::Linearizable
+                | Self::BucketsKept
+                | Self::ChangesUnnoticed
+                | Self::VersionsKept
+                | Self::RemovedNeverReturns
+                | Self::StaleSettingsRefused
+                | Self::AmendmentsKept
+                | Self::LocksKept
+                | Self::SurvivorsFound
+                | Self::ChunksWritable
+                | Self::SurvivorsServe
+                | Self::HalvesRead
+        )
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Violation {
+    pub promise: Promise,
+    /// When it was noticed.
+    pub at_us: u64,
+    /// What was seen.
+    pub what: String,
+}
