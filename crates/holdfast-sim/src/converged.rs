@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdfast_core::bodies::placement::{Placement, chunk_partition};
-use holdfast_core::registry::N_DEFAULT;
-use holdfast_core::registry::Registry;
+use holdfast_core::registry::{N_DEFAULT, Registry};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::Manifest;
 use holdfast_core::types::erasure::{Piece, PieceId};
@@ -20,12 +19,14 @@ use holdfast_core::wire::format::rows::{decode_counts, decode_entry_row, decode_
 use holdfast_core::wire::request::ObjectCount;
 use holdfast_store::memory::StoreEvent;
 
-use crate::checkers::acked_kept::AckScope;
-use crate::checkers::{Promise, acked_kept, bodies, replaced};
+use crate::checkers::records::acked_kept::{self, AckScope};
+use crate::checkers::records::{bodies, replaced};
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
+use crate::promise::Promise;
 use crate::trace_text;
+use crate::truth::chunks::bytes_of;
 use crate::truth::{KeyIx, KeyTruth, WrittenObject};
 use crate::world::{Process, World};
 
@@ -208,7 +209,7 @@ pub(crate) fn check_chunks(
         for index in 0..chunks {
             let id = ChunkId { part: part.id, index };
             let length = (part.size - u64::from(index) * u64::from(part.chunk_bytes)).min(u64::from(part.chunk_bytes));
-            let expected = bodies::bytes_of(part.id.0, index, length as usize);
+            let expected = bytes_of(part.id.0, index, length as usize);
             let (layout, partition) = (world.layout.clone(), chunk_partition(&world.layout, id));
             let placement = Placement::of_chunk(&layout, id, settings.copies());
             for (piece, home) in placement.with_length(length as u32, world.block_bytes()).pieces() {

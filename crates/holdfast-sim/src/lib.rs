@@ -12,6 +12,8 @@ pub mod exemptions;
 pub mod factors;
 pub mod judgements;
 mod listed_enum;
+pub mod machine_set;
+pub mod monitor;
 pub mod observation;
 pub mod pairs;
 pub mod plan;
@@ -22,14 +24,13 @@ pub mod trace_text;
 pub mod truth;
 pub mod uplinks;
 
-// Layer: judging the nodes by the true history.
-pub mod checkers;
-pub mod monitor;
-
 // Layer: the simulated machines, disks and network.
 pub mod damaged_store;
 pub mod hard_disk;
 pub mod world;
+
+// Layer: judging the nodes by the true history and by the world.
+pub mod checkers;
 
 // Layer: what drives and inspects a world.
 pub mod chord;

@@ -11,11 +11,11 @@ use std::process::ExitCode;
 
 use holdfast_core::layout::MEMBERS_MAX;
 use holdfast_core::types::planted::Planted;
-use holdfast_sim::checkers::Violation;
 use holdfast_sim::chord::{figures, invariant};
 use holdfast_sim::coverage::Situation;
 use holdfast_sim::factors::{Factor, FactorSet, Feature, Forced, impossible_pairs};
 use holdfast_sim::many_seeds::{Detection, FaultHunt, SoakReport, find_faults, run_seeds};
+use holdfast_sim::promise::Violation;
 use holdfast_sim::recorded_seeds::{forced_for, hunted_faults, record_seed, recorded_seed};
 use holdfast_sim::run::run;
 use holdfast_sim::seed::{RunOptions, SeedReport};

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use holdfast_core::types::planted::Planted;
 use parking_lot::Mutex;
 
-use crate::checkers::Promise;
 use crate::coverage::Coverage;
 use crate::pairs::PairTable;
+use crate::promise::Promise;
 use crate::recorded_seeds::{forced_for, recorded_seed};
 use crate::run::run;
 use crate::seed::{RunOptions, SeedReport};

@@ -9,11 +9,11 @@ use holdfast_core::types::paxos::ROUND_ACTOR;
 use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{Answer, GetOutcome, ReadChunk, Request};
 
-use crate::checkers::Promise;
-use crate::checkers::bodies::bytes_of;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
+use crate::promise::Promise;
 use crate::trace_text;
+use crate::truth::chunks::bytes_of;
 use crate::world::World;
 
 /// The read of a body that has one chunk.

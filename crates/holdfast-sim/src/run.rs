@@ -5,13 +5,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use holdfast_core::node::EndCause;
 
-use crate::checkers::membership::DEAD_WITHIN_US;
-use crate::checkers::{Promise, Violation};
+use crate::checkers::members::membership::DEAD_WITHIN_US;
 use crate::converged::has_uneven_tombstone;
 use crate::coverage::{Coverage, Situation};
 use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::{FaultKind, SeedPlan};
+use crate::promise::{Promise, Violation};
 use crate::rng::{Rng, Stream};
 use crate::seed::{RunOptions, SeedReport};
 use crate::trace::Trace;

@@ -2,9 +2,9 @@
 
 use holdfast_core::types::planted::Planted;
 
-use crate::checkers::Violation;
 use crate::coverage::Coverage;
 use crate::factors::Forced;
+use crate::promise::Violation;
 use crate::trace::TraceDetail;
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,13 +4,13 @@ use std::ops::Range;
 
 use holdfast_core::types::planted::Planted;
 
-use crate::checkers::Promise;
-use crate::checkers::chosen::ChosenSiblings;
 use crate::clients::Clients;
 use crate::converged;
 use crate::monitor::Monitor;
 use crate::plan::{ClientKind, SeedPlan};
+use crate::promise::Promise;
 use crate::rounds::RacingClients;
+use crate::truth::chosen::ChosenSiblings;
 use crate::truth::versions::VersionsTruth;
 use crate::versions::VersionClients;
 use crate::workload::Workload;

@@ -1,42 +1,20 @@
-//! The promises of the cluster, with a file for each. A checker is a function that takes the true
-//! history and something that was observed, and returns what is wrong with it.
+//! Every judgement of a run, in a folder for each subject. `promise.rs` lists what is judged.
+//!
+//! Most checkers are functions that take the true history and something that was observed, and return what is wrong with
+//! it. Those that read disks, links or processes are methods that this module adds to `World`. The world calls them at each
+//! step, mostly through `steps.rs`, and imports nothing from here.
 
-pub mod acked_kept;
-pub mod bodies;
 pub mod budget;
-pub mod choices;
-pub mod chosen;
-pub mod clocks;
-pub mod contexts;
-pub mod current;
-pub mod dots;
-pub mod durable;
-pub mod failed_disks;
-pub mod fan_outs;
-pub mod fills;
-pub mod forgotten;
-pub mod gates;
-pub mod hosts;
-pub mod judged;
+pub mod chunks;
+pub mod evidence;
+pub mod garbage;
 pub mod layouts;
-pub mod linearizable;
-pub mod listing;
-pub mod lives;
-pub mod loaded;
-pub mod membership;
-pub mod names;
-pub mod observers;
-pub mod pieces;
-pub mod registers;
-pub mod repairs;
-pub mod replaced;
-pub mod retries;
-pub mod stand_ins;
+pub mod members;
+pub mod reads;
+pub mod records;
+pub mod responsive;
+pub mod rounds;
+pub mod steps;
 #[cfg(test)]
 mod tests;
-pub mod uploads;
 pub mod versions;
-pub mod votes;
-pub mod witness;
-
-pub use crate::promise::{Promise, Violation};

@@ -12,10 +12,13 @@ use holdfast_core::types::storage::Space;
 use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::request::{List, ListOutcome, Listed, PageEntry, PutOutcome, UploadInfo, UploadState};
 
-use super::acked_kept::AckScope;
-use super::{acked_kept, contexts, dots, durable, hosts, listing, lives, replaced, uploads};
+use crate::checkers::chunks::uploads;
+use crate::checkers::reads::listing;
+use crate::checkers::records::acked_kept::{self, AckScope};
+use crate::checkers::records::{contexts, dots, durable, hosts, lives, replaced};
 use crate::monitor::Monitor;
 use crate::trace::{Trace, TraceDetail};
+use crate::truth::chunks::bytes_of;
 use crate::truth::{ClientContext, KeyIx, NodeIx, WriteIx, WrittenObject};
 
 const HOMES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -474,9 +477,9 @@ fn uploads_stay_until_closed_and_closed_then() {
 
 #[test]
 fn bytes_that_differ_are_noticed() {
-    let name = super::bodies::bytes_of(7, 0, 40);
-    assert_eq!(name, super::bodies::bytes_of(7, 0, 40));
-    assert_ne!(name, super::bodies::bytes_of(7, 1, 40));
-    assert_ne!(name, super::bodies::bytes_of(8, 0, 40));
+    let name = bytes_of(7, 0, 40);
+    assert_eq!(name, bytes_of(7, 0, 40));
+    assert_ne!(name, bytes_of(7, 1, 40));
+    assert_ne!(name, bytes_of(8, 0, 40));
     assert_ne!(name, Bytes::from(vec![0; 40]));
 }

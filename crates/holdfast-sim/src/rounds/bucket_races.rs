@@ -14,10 +14,10 @@ use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::registry_change::{BucketDeletion, RegistryRow};
 use holdfast_core::wire::request::{Answer, Request};
 
-use crate::checkers::Promise;
-use crate::checkers::linearizable::Expectation;
+use crate::checkers::rounds::linearizable::Expectation;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
+use crate::promise::Promise;
 use crate::read_back::note_deleted_bucket;
 use crate::rng::Rng;
 use crate::rounds::clients::Purpose;

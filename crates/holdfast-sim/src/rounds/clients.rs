@@ -11,19 +11,18 @@ use holdfast_core::types::storage::Space;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, Put, Request, StateChange, WriteFault};
 
-use crate::checkers::Promise;
 use crate::clients::Clients;
-use crate::converged;
 use crate::coverage::Situation;
 use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
+use crate::promise::Promise;
 use crate::read_back::ReadBack;
 use crate::rng::{Rng, Stream};
 use crate::rounds::bucket_races::{BucketRaces, BucketTask};
 use crate::rounds::key_races::{KeyRaces, KeyTask, manifest_of, move_into_chunk};
-use crate::trace_text;
 use crate::world::{ClientEvent, ClientIx, Disconnect, Process, World};
+use crate::{converged, trace_text};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {

@@ -12,14 +12,14 @@ use holdfast_core::wire::request::{
     Answer, Get, List, Listed, PageEntry, Put, PutValue, Request, WantedBodies, WriteChunk, WriteError, WriteFault,
 };
 
-use crate::checkers::Promise;
-use crate::checkers::bodies::bytes_of;
-use crate::checkers::linearizable::{self, CallResult, Expectation, KeyCall, KeyValue};
+use crate::checkers::rounds::linearizable::{self, CallResult, Expectation, KeyCall, KeyValue};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
+use crate::promise::Promise;
 use crate::rng::{Rng, Stream};
 use crate::rounds::clients::Purpose;
 use crate::truth::EPOCH_MS;
+use crate::truth::chunks::bytes_of;
 
 /// The key that plain and conditional writers share. Its history need not be linearizable.
 const MIXED: &str = "mixed";

@@ -129,3 +129,31 @@ impl ChunksTruth {
         self.committed.extend(parts.map(|part| part.id));
     }
 }
+
+/// The bytes of a chunk or body. They follow from its name, so a checker can tell what must be
+/// there.
+#[must_use]
+pub fn bytes_of(name: u128, index: u32, length: usize) -> Bytes {
+    let mut word = (name as u64) ^ ((name >> 64) as u64) ^ u64::from(index).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let mut bytes = Vec::with_capacity(length + 8);
+    while bytes.len() < length {
+        word = word.wrapping_mul(0xd134_2543_de82_ef95).wrapping_add(1);
+        bytes.extend_from_slice(&(word ^ (word >> 29)).to_be_bytes());
+    }
+    bytes.truncate(length);
+    Bytes::from(bytes)
+}
+
+/// The lost disks that a chunk survives once all its homes in this layout have their pieces.
+#[must_use]
+pub fn losses_when_complete(chunk: &ChunkTruth, layout: &Layout) -> usize {
+    match chunk.placement(layout).code() {
+        Some(code) => code.m().into(),
+        None => {
+            layout
+                .new_homes(chunk.partition, layout.chunk_copies(chunk.settings.copies()))
+                .len()
+                - 1
+        }
+    }
+}

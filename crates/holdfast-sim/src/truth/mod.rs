@@ -12,6 +12,7 @@
 //! **Weak**: a blind write counts as having replaced everything issued before it, whether or not
 //! its coordinator had seen it. The checkers of replacement look from the other side.
 
+pub mod chosen;
 pub mod chunks;
 mod durable;
 mod index_set;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_core::layout::{Layout, N_ALL};
+use holdfast_core::registry::Registry;
 use holdfast_core::types::bucket::{BucketSettings, Copies};
 use holdfast_core::types::content::{Content, DATE_HEADER, Manifest};
 use holdfast_core::types::context::Context;
@@ -431,4 +433,9 @@ impl Truth {
         }
         seen
     }
+}
+
+/// The N of a bucket, which may have been deleted.
+pub(crate) fn n_of_any(registry: &Registry, bucket: BucketId) -> Option<Copies> {
+    registry.settings_of(bucket).map(|settings| settings.copies())
 }

@@ -10,7 +10,7 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::registry_change::BucketDeletion;
 use holdfast_core::wire::request::{PageEntry, PutValue, Request, UploadStep};
 
-use crate::checkers::versions::Verdict;
+use crate::checkers::versions::history::Verdict;
 use crate::monitor::Monitor;
 use crate::read_back::ReadBack;
 use crate::truth::WrittenObject;

@@ -13,10 +13,10 @@ use holdfast_core::wire::request::ObjectCount;
 
 use super::buckets::{Buckets, KEYS};
 use super::call::{report, truth};
-use crate::checkers::Promise;
-use crate::checkers::versions::{Verdict, check_amendments, check_listed, written};
+use crate::checkers::versions::history::{Verdict, check_amendments, check_listed, written};
 use crate::converged;
 use crate::monitor::Monitor;
+use crate::promise::Promise;
 use crate::truth::versions::{KeyHistory, Span};
 use crate::world::{Process, World};
 

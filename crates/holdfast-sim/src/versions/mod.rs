@@ -14,25 +14,25 @@ mod writes;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use buckets::Buckets;
+use call::{AfterLook, Call, Task};
+use closings::{Closings, rival_abort};
 use holdfast_core::types::ids::{BucketId, RequestId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, Request, StateChange, WriteFault};
 
-use crate::checkers::Promise;
 use crate::clients::Clients;
 use crate::coverage::Situation;
 use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
+use crate::promise::Promise;
 use crate::read_back::ReadBack;
 use crate::rng::{Rng, Stream};
 use crate::trace_text;
 use crate::truth::versions::Fate;
 use crate::world::{ClientEvent, ClientIx, Disconnect, World};
-use buckets::Buckets;
-use call::{AfterLook, Call, Task};
-use closings::{Closings, rival_abort};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {

@@ -7,12 +7,13 @@ use holdfast_core::wire::request::{Get, GetOutcome, List, ListOutcome, Listed, P
 
 use super::buckets::{KEYS, KnownBucket, SeenVersion};
 use super::call::{Call, Listing, Task, report, truth};
-use crate::checkers::versions::{
+use crate::checkers::records::bodies;
+use crate::checkers::versions::history::{
     Verdict, check_absent, check_amendments, check_current, check_listed, check_named, written,
 };
-use crate::checkers::{Promise, bodies};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
+use crate::promise::Promise;
 use crate::rng::Rng;
 use crate::truth::versions::{KeyHistory, Span};
 

@@ -12,13 +12,13 @@ use holdfast_core::wire::request::{
 
 use super::buckets::{KnownBucket, SeenVersion};
 use super::call::{Call, Task, report, truth};
-use crate::checkers::Promise;
-use crate::checkers::bodies::bytes_of;
-use crate::checkers::versions::check_ack;
+use crate::checkers::versions::history::check_ack;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
+use crate::promise::Promise;
 use crate::rng::Rng;
 use crate::truth::EPOCH_MS;
+use crate::truth::chunks::bytes_of;
 use crate::truth::versions::{Action, Fate, KeyHistory, VersionWrite};
 use crate::world::World;
 

@@ -4,10 +4,13 @@
 use holdfast_core::wire::request::{Answer, GetOutcome, PageEntry, Request, UploadStep, WantedBodies, WriteFault};
 
 use super::operation::Operation;
-use crate::checkers::acked_kept::AckScope;
-use crate::checkers::{Promise, acked_kept, bodies, dots, listing, replaced, uploads};
+use crate::checkers::chunks::uploads;
+use crate::checkers::reads::listing;
+use crate::checkers::records::acked_kept::{self, AckScope};
+use crate::checkers::records::{bodies, dots, replaced};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
+use crate::promise::Promise;
 use crate::trace_text;
 
 /// A reply that is no failure.

@@ -8,8 +8,8 @@ use super::TaskContext;
 use super::buckets::TestBucket;
 use super::operation::{OperationResult, PlannedRequest};
 use super::session::choose_known;
-use crate::checkers::bodies::bytes_of;
 use crate::rng::Rng;
+use crate::truth::chunks::bytes_of;
 use crate::truth::{EPOCH_MS, WrittenObject};
 use crate::world::PATIENT_DEADLINE_MS;
 

@@ -23,20 +23,20 @@ use std::ops::Range;
 use holdfast_core::types::ids::{BucketId, RequestId};
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, Request};
+use operation::{AnswerKind, Operation};
 
-use crate::checkers::Promise;
 use crate::clients::Clients;
 use crate::converged;
 use crate::coverage::Situation;
 use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
+use crate::promise::Promise;
 use crate::rng::{Rng, Stream};
 use crate::truth::WriteIx;
 use crate::world::{ClientEvent, ClientIx, Disconnect, World};
 
 pub use buckets::{ClientMemory, TestBucket, TestBuckets};
-use operation::{AnswerKind, Operation};
 pub use operation::{OperationResult, PlannedRequest};
 
 /// Requests that go through the gateway, per mille, if there is one.

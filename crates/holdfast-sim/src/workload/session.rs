@@ -12,10 +12,10 @@ use holdfast_core::wire::request::{Answer, Get, ReadChunk, Request, WantedBodies
 use super::buckets::{TestBucket, is_system};
 use super::operation::{OperationResult, PlannedRequest};
 use super::{TaskContext, registry};
-use crate::checkers::bodies::bytes_of;
 use crate::coverage::Situation;
 use crate::plan::ContextStyle;
 use crate::rng::Rng;
+use crate::truth::chunks::bytes_of;
 use crate::truth::{ClientContext, KeyIx, WrittenObject};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

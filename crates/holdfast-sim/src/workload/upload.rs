@@ -9,7 +9,7 @@ use super::TaskContext;
 use super::buckets::TestBucket;
 use super::chunked::Chunks;
 use super::operation::{OperationResult, PlannedRequest};
-use crate::checkers::uploads::is_replaced_for_good;
+use crate::checkers::chunks::uploads::is_replaced_for_good;
 use crate::coverage::Situation;
 use crate::rng::Rng;
 use crate::truth::{EPOCH_MS, PartTruth, WriteIx, WrittenObject};

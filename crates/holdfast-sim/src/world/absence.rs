@@ -28,7 +28,7 @@ const AIMED_WITHIN_US: u64 = 10_000_000;
 const SYNCED_WITHIN_US: u64 = 300_000;
 
 #[derive(Default)]
-pub(super) struct Absence {
+pub(crate) struct Absence {
     /// When the faults began. `None`: nobody leaves in this run.
     begun_us: Option<u64>,
     members: Vec<usize>,

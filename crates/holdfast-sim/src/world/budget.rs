@@ -10,12 +10,15 @@ use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::storage::{Space, Storage};
 
 use super::World;
-use crate::checkers::budget::{MachineSet, owed_when_repaired};
-use crate::checkers::{Promise, hosts, pieces};
+use crate::checkers::budget::owed_when_repaired;
+use crate::checkers::chunks::pieces;
+use crate::checkers::records::hosts;
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
 use crate::factors::Feature;
+use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
+use crate::promise::Promise;
 
 impl World {
     /// The budget of a node that can know it: it has the newest layout and all buckets, and gossip has had the time to

@@ -1,24 +1,33 @@
-//! Chunk operations of disks, and the checks of garbage collection.
+//! Chunk operations of disks, and the requests of clients for chunks.
 
-use holdfast_core::layout::LayoutStamp;
+use holdfast_core::bodies::placement::chunk_partition;
 use holdfast_core::node::Input;
-use holdfast_core::types::ids::{ChunkId, NodeId, Partition};
+use holdfast_core::types::erasure::{Piece, PieceId};
+use holdfast_core::types::ids::ChunkId;
 use holdfast_core::types::storage::{ChunkToken, ReadError};
+use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
-use holdfast_store::MemoryStore;
-use holdfast_store::memory::{ChunkFault, StoreEvent};
+use holdfast_core::wire::request::{ClientRequest, Request};
+use holdfast_store::memory::{ChunkFault, MemoryPiece, StoreEvent};
 
-use super::lifecycle::LIVES_KEPT_FEW;
-use super::{Process, SimulatedMachine, World};
-use crate::checkers::{Promise, forgotten};
+use super::{SimulatedMachine, World};
 use crate::coverage::Situation;
-use crate::exemptions::Exemption;
+use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
-use crate::truth::EPOCH_MS;
+use crate::plan::FaultKind;
+use crate::truth::chunks::{ChunkTruth, HeldPiece};
+
+const UNREADABLE_US: u64 = 300_000;
+
+/// With `ChunkErrors`, so many reads of a thousand find that all disks fail, and they fail for this long.
+const UNREADABLE_PER_MILLE: u64 = 60;
+
+/// With this deadline a write has the time to try the homes of its fragments, those of its copies, and stand-ins.
+pub const PATIENT_DEADLINE_MS: u32 = 10_000;
 
 /// A collection waits at the gate for this many message lives (rule G1).
-pub(super) const GATE_LIVES: u64 = 5;
+pub(crate) const GATE_LIVES: u64 = 5;
 
 impl World {
     /// Records a write of a piece that the network delays until garbage collection may have deleted its chunk.
@@ -33,122 +42,6 @@ impl World {
         {
             monitor.chunks.late_parts.insert(header.id.part);
         }
-    }
-
-    /// Checks the chunk operations that a node has begun in a step under this stamp.
-    pub(super) fn check_chunk_operations(&mut self, monitor: &mut Monitor, member: usize, stamp: LayoutStamp) {
-        for mut chunks in self.members[member].disk.take_removals() {
-            // A collector without other members sends no request that would show its chunks to be garbage.
-            let is_alone = (self.node_of(member)).is_some_and(|node| node.layout().members().len() == 1);
-            for (_, id) in chunks.iter().filter(|_| is_alone) {
-                let chunk = monitor.chunks.by_id.entry(*id);
-                chunk.and_modify(|chunk| chunk.is_collected = true);
-            }
-            chunks.retain(|chunk| !self.is_handed_over(member, *chunk));
-            self.check_removal(monitor, chunks);
-        }
-        self.members[member].disk.stamp = Some(stamp);
-        self.check_new_pieces(monitor, member);
-        self.check_worklists(monitor, member);
-        self.count_piece_work(monitor, member);
-    }
-
-    /// Checks a removal against all disks, once: every member is asked to remove the same chunks.
-    fn check_removal(&mut self, monitor: &mut Monitor, chunks: Vec<(Partition, ChunkId)>) {
-        if chunks.is_empty() || self.removed_last == chunks {
-            return;
-        }
-        let members = self
-            .members
-            .iter()
-            .enumerate()
-            .filter(|(_, of)| !of.is_old_copy && self.layout.role(of.id).is_some());
-        let disks: Vec<(usize, &MemoryStore)> = members.map(|(member, of)| (member, &of.disk.store)).collect();
-        let removed_before = |(_, id): &(Partition, ChunkId)| monitor.chunks.removed.contains(id);
-        let (again, first): (Vec<_>, Vec<_>) = chunks.iter().copied().partition(removed_before);
-        // A member that has returned is asked for the removal before it has caught up.
-        let found = forgotten::check(&disks, &again, |_, reference| self.is_outvoted(reference)).or_else(|| {
-            forgotten::check(&disks, &first, |member, reference| {
-                self.was_just_absent(member) && self.is_outvoted(reference)
-            })
-        });
-        monitor.report(self.now_us, Promise::LiveChunksKept, found);
-        monitor.chunks.removed.extend(first.iter().map(|(_, id)| *id));
-        self.removed_last = chunks;
-    }
-
-    /// Whether a collector may have done without this member until a moment ago: a majority has not reached it for long.
-    fn was_just_absent(&self, member: usize) -> bool {
-        let voters = Vec::from_iter(self.layout.voters().filter_map(|voter| self.number_of(voter)));
-        let lacks_it = |other: &&usize| **other != member && !self.has_long_reached(**other, member, self.now_us);
-        2 * voters.iter().filter(lacks_it).count() > voters.len()
-    }
-
-    /// Whether every read quorum and every majority of the homes ends a reference (rule X1). A home that has lost its disk may
-    /// have agreed before, and answers no read until it is refilled from the others.
-    fn is_outvoted(&self, reference: &forgotten::Reference<'_>) -> bool {
-        let Some(place) = reference.place() else { return false };
-        let mut nodes = self.members.iter().filter_map(|of| of.running(self.now_us));
-        let Some(row) = nodes.find_map(|node| node.registry().settings_of(place.bucket)) else {
-            return false;
-        };
-        let machine = |home: &NodeId| Some(&self.members[self.number_of(*home)?]);
-        let ends = |of: &SimulatedMachine| reference.is_ended_by(&of.disk.store);
-        let old = Vec::from_iter(self.layout.old_homes(place.partition, row.copies()));
-        // A new home counts in a quorum only after it has copied the old homes' records (rule L5).
-        let keeps = |home: &&NodeId| {
-            old.contains(home) && machine(home).is_some_and(|of| !of.is_disk_lost && !of.is_old_copy && !ends(of))
-        };
-        let sets = [&old[..], self.layout.new_homes(place.partition, row.copies())];
-        old.iter().filter_map(machine).any(ends)
-            && sets
-                .into_iter()
-                .zip(self.layout.effective_settings(row))
-                .all(|(homes, settings)| {
-                    let keeping = homes.iter().filter(keeps).count();
-                    keeping < settings.r.into() && 2 * keeping < homes.len()
-                })
-    }
-
-    /// Garbage that should have been collected: a chunk, a tombstone, a closed upload or an old
-    /// life.
-    pub fn dead_chunk(&self, monitor: &mut Monitor) -> Option<String> {
-        let disks: Vec<&MemoryStore> = self.members.iter().map(|of| &of.disk.store).collect();
-        let now_ms = EPOCH_MS + self.now_us / 1_000;
-        let due_tombstone = forgotten::check_no_tombstone(&disks, now_ms);
-        let is_early = due_tombstone.is_none() && forgotten::check_no_tombstone(&disks, u64::MAX).is_some();
-        monitor
-            .coverage
-            .exemptions
-            .grant_if(is_early, Exemption::TombstoneFromFuture);
-        let exemptions = &mut monitor.coverage.exemptions;
-        let is_noted = |part| {
-            let is_unnoted = self.members.iter().all(|of| !of.disk.replaced_parts.contains(&part));
-            monitor.chunks.committed.contains(&part)
-                && !exemptions.grant_if(is_unnoted, Exemption::UnnotedGarbageAwaitsSweep)
-                && !exemptions.grant_if(
-                    monitor.chunks.late_parts.contains(&part),
-                    Exemption::LateChunkAwaitsSweep,
-                )
-                && !exemptions.grant_if(
-                    monitor.chunks.revived_parts.contains(&part),
-                    Exemption::RevivedChunkAwaitsSweep,
-                )
-        };
-        forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, is_noted)
-            .or(due_tombstone)
-            .or_else(|| forgotten::check_no_closed_upload(&disks))
-            .or_else(|| forgotten::check_no_old_lives(&disks, LIVES_KEPT_FEW))
-    }
-
-    /// A wrong sum would hide a missing piece, and a restart would erase the evidence before the end of the run (rule A2).
-    fn check_chunk_sums(&mut self, monitor: &mut Monitor, member: usize) {
-        let of = &mut self.members[member];
-        let now = of.clock.read(self.now_us);
-        let Process::Up(node) = &mut of.process else { return };
-        let wrong = node.count_wrong_chunk_sums(now, &mut of.disk.store);
-        let found = (wrong != Ok(0)).then(|| format!("n{member} keeps {wrong:?} wrong sums of chunks"));
-        monitor.report(self.now_us, Promise::Converged, found);
     }
 
     pub(super) fn chunk_done(&mut self, monitor: &mut Monitor, member: usize, incarnation: u32, token: ChunkToken) {
@@ -202,4 +95,65 @@ impl World {
             Some(StoreEvent::Synced(_)) | None => {}
         }
     }
+
+    pub(crate) fn note_chunk_request(&mut self, monitor: &mut Monitor, token: ClientToken, request: &ClientRequest) {
+        let mut chunk = self.begin_chunk_request(monitor, request);
+        if let Request::ReadChunk(read) = &request.what {
+            // A read tells an unavailable chunk from a lost one only when all holders fail at once (rule D11).
+            let may_fail =
+                self.plan.has(FaultKind::ChunkErrors) && self.are_faults_striking() && !monitor.has_real_jobs;
+            if may_fail && self.rng.per_mille(UNREADABLE_PER_MILLE) {
+                self.pieces_unreadable_until_us = self.now_us + UNREADABLE_US;
+            }
+            let copy = PieceId {
+                partition: chunk_partition(&self.layout, read.id),
+                chunk: read.id,
+                piece: Piece::Copy,
+            };
+            let holders = self.holders_of_copy(copy);
+            chunk = chunk.or(Some(ChunkRequest::ReadCopy { copy, holders }));
+        }
+        self.in_flight.entry(token).and_modify(|asked| asked.chunk = chunk);
+    }
+
+    pub(crate) fn holders_of_copy(&self, copy: PieceId) -> MachineSet {
+        let holds = |member: &usize| self.members[*member].disk.store.has_piece(copy);
+        (0..self.members.len()).filter(holds).collect()
+    }
+
+    pub(crate) fn pieces_on(&self, chunk: &ChunkTruth, counts: impl Fn(&SimulatedMachine) -> bool) -> Vec<HeldPiece> {
+        let machines = self.members.iter().enumerate().filter(|(_, of)| counts(of));
+        let held = machines.flat_map(|(machine, of)| {
+            let stored = of.disk.stored((chunk.partition, chunk.id));
+            let pieces = stored.into_iter().flat_map(|stored| stored.pieces);
+            pieces.map(move |stored| (machine, stored.piece))
+        });
+        held.collect()
+    }
+
+    /// A fault takes the disk of a machine.
+    pub(crate) fn note_lost_pieces(&self, monitor: &mut Monitor, machine: usize) {
+        for id in self.members[machine].disk.store.pieces().map(MemoryPiece::id) {
+            let chunk = monitor.chunks.by_id.entry(id.chunk);
+            chunk.and_modify(|chunk| chunk.lost.push((machine, id.piece)));
+        }
+    }
+}
+
+/// A client's request for a chunk.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ChunkRequest {
+    Write {
+        id: ChunkId,
+        deadline_ms: u32,
+    },
+    Read {
+        id: ChunkId,
+        was_acked: bool,
+    },
+    /// A read in a run without codes, with the machines that had an intact copy when it arrived.
+    ReadCopy {
+        copy: PieceId,
+        holders: MachineSet,
+    },
 }

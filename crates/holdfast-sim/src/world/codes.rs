@@ -9,12 +9,11 @@ use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::message::OpId;
 
 use super::{Event, Process, World};
-use crate::checkers::bodies::bytes_of;
 use crate::coverage::Situation;
 use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::trace_text;
-use crate::truth::chunks::ChunkTruth;
+use crate::truth::chunks::{ChunkTruth, bytes_of};
 
 /// The shortest and the longest time of a coding job, in microseconds.
 const CODING_US: (u64, u64) = (20, 20_000);
@@ -22,7 +21,7 @@ const CODING_US: (u64, u64) = (20, 20_000);
 /// After the faults, operators look this often for a code that has become too wide.
 const REVIEW_EVERY_US: u64 = 3_000_000;
 
-pub(super) struct PendingJob {
+pub(crate) struct PendingJob {
     pub(super) member: usize,
     incarnation: u32,
     op: OpId,
@@ -199,7 +198,7 @@ impl World {
     }
 
     /// Counts what a node has done with pieces since its last step.
-    pub(super) fn count_piece_work(&mut self, monitor: &mut Monitor, member: usize) {
+    pub(crate) fn count_piece_work(&mut self, monitor: &mut Monitor, member: usize) {
         let of = &mut self.members[member];
         let (Process::Up(node), true) = (&of.process, self.plan.follows_chunks()) else {
             return;

@@ -41,7 +41,7 @@ const TABLES: [Space; 7] = [
 const BLOCK_ROWS_MAX: u64 = 12;
 
 /// Damage that has not struck yet.
-pub(super) struct PlannedDamage {
+pub(crate) struct PlannedDamage {
     kind: FaultKind,
     /// Whether it waits for the victim's next sync.
     awaits_sync: bool,

@@ -8,9 +8,9 @@ use holdfast_core::types::quorum::majority;
 
 use super::operator::join;
 use super::{Event, RecordingDisk, World};
-use crate::checkers::pieces::losses_when_complete;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
+use crate::truth::chunks::losses_when_complete;
 
 /// The operator polls the status this often, and retries a refused command.
 const POLL_US: u64 = 2_000_000;

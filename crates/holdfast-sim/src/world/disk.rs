@@ -19,11 +19,9 @@ use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::format::rows::{decode_manifest, decode_part};
 use holdfast_store::MemoryStore;
 
+use super::read_watch::ReadWatch;
 use super::worklists::WorklistLog;
-use crate::checkers::judged::{RoundKey, VersionRows, version_rows};
-use crate::checkers::loaded::ReadWatch;
-use crate::checkers::votes::VoteChange;
-use crate::observation::RowChange;
+use crate::observation::{RoundKey, RowChange, VersionRows, VoteChange, version_rows};
 
 /// An in-memory store that logs its writes until somebody takes the log.
 #[derive(Debug, Default)]
@@ -33,43 +31,43 @@ pub struct RecordingDisk {
     /// The stamp that its node had before the present step.
     pub stamp: Option<LayoutStamp>,
     /// The keys of all rows that have rotted on it.
-    pub(super) rotted: Vec<Vec<u8>>,
+    pub(crate) rotted: Vec<Vec<u8>>,
     /// The keys of the unreadable records that the present step has written over.
-    pub(super) replaced_rows: Vec<Vec<u8>>,
+    pub(crate) replaced_rows: Vec<Vec<u8>>,
     /// The parts of the siblings that its node has replaced as a home. It owes a note of garbage for each (rule D10).
-    pub(super) replaced_parts: BTreeSet<PartId>,
+    pub(crate) replaced_parts: BTreeSet<PartId>,
     /// The keys of the body rows that the present step has read or written.
-    pub(super) touched_bodies: RefCell<Vec<Vec<u8>>>,
+    pub(crate) touched_bodies: RefCell<Vec<Vec<u8>>>,
     /// The layout in which each body row was last read or written, unless that was the founding one.
-    pub(super) bodies_touched_in: BTreeMap<Vec<u8>, LayoutStamp>,
+    pub(crate) bodies_touched_in: BTreeMap<Vec<u8>, LayoutStamp>,
     /// The keys of the body rows that the present step has removed together with their record.
-    pub(super) dropped_bodies: Vec<Vec<u8>>,
+    pub(crate) dropped_bodies: Vec<Vec<u8>>,
     changes: Vec<RowChange>,
     /// The acceptor states that the present step has written.
-    pub(super) new_votes: Vec<VoteChange>,
+    pub(crate) new_votes: Vec<VoteChange>,
     /// The promises that the present step has written, each with the versions that its key had at that moment.
-    pub(super) new_promises: Vec<(RoundKey, VersionRows)>,
+    pub(crate) new_promises: Vec<(RoundKey, VersionRows)>,
     /// The acceptor states that earlier steps have written, until they are synced.
-    pub(super) unsynced_votes: Vec<VoteChange>,
+    pub(crate) unsynced_votes: Vec<VoteChange>,
     new_pieces: Vec<(ChunkId, PieceBody)>,
     /// The chunks of each pending removal, and the stamp under which it began.
     drops: BTreeMap<ChunkToken, (Vec<ChunkId>, LayoutStamp)>,
     /// A partition, and how many more listings of its chunks fail. Reads of single entries succeed.
-    pub(super) index_errors: Cell<Option<(Partition, u8)>>,
+    pub(crate) index_errors: Cell<Option<(Partition, u8)>>,
     chunk_operations: Vec<ChunkToken>,
     /// The chunk of each pending read.
-    pub(super) pending_reads: BTreeMap<ChunkToken, ChunkId>,
+    pub(crate) pending_reads: BTreeMap<ChunkToken, ChunkId>,
     removals: Vec<Vec<(Partition, ChunkId)>>,
     /// Chunks that the disk held when it was told to remove them, or when a fault took them.
-    pub(super) removed: BTreeSet<(Partition, ChunkId)>,
+    pub(crate) removed: BTreeSet<(Partition, ChunkId)>,
     /// The keys of all hints for chunks that it has had.
     hinted: BTreeSet<Vec<u8>>,
-    pub(super) worklists: WorklistLog,
+    pub(crate) worklists: WorklistLog,
 }
 
 impl RecordingDisk {
     /// Begins a new log. The pieces of an old copy stay, and with them the knowledge of which came with a hint.
-    pub(super) fn replace_store(&mut self, store: MemoryStore) {
+    pub(crate) fn replace_store(&mut self, store: MemoryStore) {
         let mut hinted = std::mem::take(&mut self.hinted);
         hinted.retain(|_| store.pieces().next().is_some());
         *self = Self {
@@ -110,7 +108,7 @@ impl RecordingDisk {
     }
 
     /// The context of a record or a hint, if the disk has it and can read it.
-    pub(super) fn context_of(&self, space: Space, key: &[u8]) -> Option<Context> {
+    pub(crate) fn context_of(&self, space: Space, key: &[u8]) -> Option<Context> {
         let value = self.store.get(space, key).ok()??;
         let row = match space {
             Space::Hints => row_in_hint(&value).ok()?,
@@ -126,7 +124,7 @@ impl RecordingDisk {
     }
 
     /// Whether a row of this shard has rotted, or lies in a damaged block. That fails a listing of the shard, and may fail a get.
-    pub(super) fn has_rotted(&self, place: &Place) -> bool {
+    pub(crate) fn has_rotted(&self, place: &Place) -> bool {
         let shard = shard_prefix(place.partition, place.bucket, place.shard);
         let end = after_prefix(shard.clone());
         let has_block = |space| self.store.damaged_block_in(space, &shard, &end).is_some();
@@ -154,7 +152,7 @@ impl RecordingDisk {
     }
 
     /// The ids of the parts that the manifests and the uploads on this disk reference.
-    pub(super) fn named_parts(&self) -> BTreeSet<PartId> {
+    pub(crate) fn named_parts(&self) -> BTreeSet<PartId> {
         let manifests = (self.store.rows(Space::Bodies)).filter_map(|(_, body)| decode_manifest(body).ok());
         let uploaded = (self.store.rows(Space::Parts)).filter_map(|(_, row)| Some(decode_part(row).ok()?.part.part));
         let committed = manifests.flat_map(|manifest| manifest.parts).map(|part| part.id);
@@ -162,7 +160,7 @@ impl RecordingDisk {
     }
 
     /// The parts that this disk's node has collected, and that absent members must still remove (rule X1).
-    pub(super) fn owed_parts(&self) -> BTreeSet<PartId> {
+    pub(crate) fn owed_parts(&self) -> BTreeSet<PartId> {
         let notes = (self.store.rows(Space::Dead)).filter(|(key, _)| key.starts_with(&OWED_PREFIX));
         let bodies = notes.filter_map(|(_, note)| decode_garbage(note).ok());
         bodies
@@ -199,12 +197,12 @@ impl RecordingDisk {
 }
 
 /// Whether this key of a worklist is that of the chunk.
-pub(super) fn names_chunk(key: &[u8], id: ChunkId) -> bool {
+pub(crate) fn names_chunk(key: &[u8], id: ChunkId) -> bool {
     key.strip_suffix(&id.index.to_be_bytes())
         .is_some_and(|rest| rest.ends_with(&id.part.0.to_be_bytes()))
 }
 
-pub(super) fn settled_homes(before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<NodeId> {
+pub(crate) fn settled_homes(before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<NodeId> {
     let owed = |row: Option<&[u8]>| row.and_then(|row| decode_owed(row).ok()).unwrap_or_default();
     let still = owed(after);
     owed(before).into_iter().filter(|home| !still.contains(home)).collect()

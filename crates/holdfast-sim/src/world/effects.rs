@@ -1,24 +1,19 @@
 //! Carries out what nodes want: messages, replies to clients, syncs of disks, timers.
 
-use holdfast_core::layout::LayoutStamp;
 use holdfast_core::node::{Input, Node};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
-use holdfast_core::types::place::Place;
-use holdfast_core::types::storage::{Space, Storage, WriteSeq};
+use holdfast_core::types::storage::{Storage, WriteSeq};
 use holdfast_core::wire::effect::{ClientToken, Effect};
-use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::message::{Envelope, Message};
-use holdfast_core::wire::request::{Answer, PutOutcome};
+use holdfast_core::wire::request::Answer;
 
 use super::situations::note_sent;
 use super::{ClientEvent, Event, Process, RareWork, World};
-use crate::checkers::{Promise, clocks, dots, durable, hosts, layouts};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
-use crate::observation::{Cause, RowChange};
+use crate::observation::Cause;
 use crate::trace_text;
-use crate::truth::NodeIx;
 
 /// The longest disk operation. Longer than any client waits, but short enough to end when all
 /// faults have ended.
@@ -28,66 +23,15 @@ pub(super) const DISK_US_MAX: u64 = 8_000_000;
 const RETRANSMIT_US: u64 = 200_000;
 
 impl World {
-    /// Checks what a node wrote in a step, and carries out its effects.
+    /// Shows the checkers what a node wrote in a step, and carries out its effects.
     pub(super) fn after_step(&mut self, monitor: &mut Monitor, member: usize, cause: Cause, effects: Vec<Effect>) {
-        let of = &mut self.members[member];
-        let (Process::Up(node) | Process::Starting(node, _) | Process::Stopping(node, _)) = &of.process else {
+        if self.members[member].is_down() {
             return;
-        };
-        let (actor, layout, registry) = (node.actor(), node.layout().clone(), node.registry());
-        for change in of.disk.take_changes() {
-            self.reads.note_change(self.now_us, member, &change);
-            self.rules.note_row(self.now_us, member, &change);
-            let homes = (layout.stamp() != LayoutStamp::FOUNDING)
-                .then(|| {
-                    monitor
-                        .homes_in(&layout, &change)
-                        .or_else(|| monitor.homes_of_version(&layout, &registry, &change))
-                })
-                .flatten();
-            let is_home = |node: &NodeId| homes.as_ref().is_none_or(|homes| homes.contains(node));
-            if change.after.is_none() && change.space != Space::Hints && !is_home(&self.ids[member]) {
-                let homes: Vec<NodeIx> = (0..self.ids.len())
-                    .filter(|home| is_home(&self.ids[*home]))
-                    .map(NodeIx)
-                    .collect();
-                monitor.row_handed_over(self.now_us, NodeIx(member), &change, &homes);
-                continue;
-            }
-            for home in change.settled_homes.iter().filter(|home| is_home(home)) {
-                if let Some(home) = self.ids.iter().position(|id| id == home) {
-                    monitor.hint_settled(self.now_us, &change, NodeIx(home));
-                }
-            }
-            if let Some(found) = self.begun_by_a_wrong_clock(monitor, member, cause, &change) {
-                monitor.violated(self.now_us, Promise::RightClockFirst, found);
-            }
-            if !monitor.has_real_jobs {
-                monitor.row_written(self.now_us, NodeIx(member), actor, cause, &change);
-            } else if let Some(watched) = &mut monitor.watched_rows {
-                // A former home erases its rows after a handover (rule L5), which no job's oracle judges.
-                let is_former_home = Place::parse(&change.key).is_some_and(|(place, _)| {
-                    let copies = layouts::n_of_any(&registry, place.bucket);
-                    copies.is_some_and(|copies| !layout.is_home(self.ids[member], place.partition, copies))
-                });
-                if change.after.is_some() || !is_former_home {
-                    watched.push(change);
-                }
-            }
         }
-        self.check_caught_up(monitor, member);
-        self.watch_handover(monitor, member);
-        self.check_chunk_operations(monitor, member, layout.stamp());
-        self.check_rules_after_step(monitor, member);
+        self.check_step(monitor, member, cause);
         let mut loads = Vec::new();
         for effect in effects {
-            if let Some(outcome) = put_outcome(&effect)
-                && outcome.coordinator == self.ids[member]
-            {
-                self.rules.puts[member].note_answer(outcome);
-                self.note_put_answered(monitor, member, outcome);
-            }
-            self.check_lack_of_hosts(monitor, member, cause, &effect);
+            self.check_effect(monitor, member, cause, &effect);
             match effect {
                 _ if self.members[member].has_left => {}
                 Effect::LayoutChanged(layout) => self.layout_adopted(monitor, member, &layout),
@@ -122,45 +66,6 @@ impl World {
         self.plan_timer(member);
         self.plan_gossip(member);
         self.begin_loads(monitor, member, cause, loads);
-    }
-
-    fn note_put_answered(&self, monitor: &mut Monitor, coordinator: usize, outcome: &PutOutcome) {
-        if let Some(layout) = self.plan.changes.and(self.members[coordinator].layout.clone()) {
-            monitor.truth.answer_in(outcome, layout);
-        }
-        if let Some(truth) = &mut monitor.versions
-            && !outcome.hinted.is_empty()
-            && !outcome.version.is_null()
-        {
-            truth.ranked_by_stand_ins.insert((outcome.version, outcome.dot));
-        }
-    }
-
-    /// A broken promise, if a node whose clock is off has just begun a write.
-    fn begun_by_a_wrong_clock(
-        &self,
-        monitor: &Monitor,
-        member: usize,
-        cause: Cause,
-        change: &RowChange,
-    ) -> Option<String> {
-        let of = &self.members[member];
-        let Process::Up(node) = &of.process else { return None };
-        node.clock_off_ms()?;
-        let by = match cause {
-            Cause::Asked(_) => of.id,
-            Cause::Handed(_, by) | Cause::Granted(by) => by,
-            Cause::Other => return None,
-        };
-        let homes = monitor.begun(node.actor(), node.layout(), change)?;
-        let views = node.members(of.clock.read(self.now_us));
-        let heard = clocks::counted_leads(of.id, node.layout(), &views);
-        let others = views.iter().filter(|view| view.node != of.id && view.node != by);
-        let others: Vec<clocks::HomeClock> = others
-            .filter(|view| homes.contains(&view.node))
-            .map(|view| clocks::HomeClock::new(view, node.is_up(view.node)))
-            .collect();
-        clocks::check_begun(member, &heard, &others)
     }
 
     fn plan_disk(&mut self, member: usize) {
@@ -285,18 +190,13 @@ impl World {
         let Some(to) = self.number_of(to) else {
             return;
         };
-        let found = dots::check_message(&monitor.truth, &envelope);
-        monitor.report(self.now_us, Promise::OneDotOneValue, found);
         note_sent(monitor, from, &envelope);
         self.note_full_witness(monitor, from, &envelope.message);
         self.watch_comparisons(monitor, from, to, &envelope.message);
         self.note_offers(from, to, &envelope.message);
         self.refuse_range(monitor, to, &mut envelope.message);
         self.feign_hints(monitor, from, &mut envelope.message);
-        self.check_put_message(monitor, from, to, &envelope);
-        self.check_rules_of_message(monitor, from, to, &envelope);
-        self.check_evidence(monitor, from, to, &envelope.message);
-        self.check_listing_reply(monitor, from, to, &envelope.message);
+        self.check_sent(monitor, from, to, &envelope);
         if matches!(&envelope.message, Message::Write(write) if !write.stands_for.is_empty()) {
             self.contacts[from][to].hinted_us = self.now_us;
         }
@@ -336,7 +236,7 @@ impl World {
             format!("n{from} -> n{to} {fate}: {}", trace_text::envelope(&envelope))
         });
         let envelope = if self.uses_wire {
-            through_wire(monitor, self.now_us, envelope)
+            self.through_wire(monitor, envelope)
         } else {
             envelope
         };
@@ -405,7 +305,8 @@ impl World {
         if self.is_gateway(to) {
             return self.gateway_receives(monitor, from, envelope);
         }
-        self.receive_listing(monitor, from, to, &mut envelope.message);
+        self.note_walk(from, to, &envelope.message);
+        self.lower_list_limit(monitor, &mut envelope.message);
         self.fail_read_of_register(monitor, to, &mut envelope.message);
         self.note_for_rules(from, to, &envelope.message);
         self.note_evidence(from, to, &envelope.message);
@@ -414,34 +315,7 @@ impl World {
 
     pub(super) fn answer(&mut self, monitor: &mut Monitor, member: usize, token: ClientToken, answer: Answer) {
         let in_flight = self.in_flight.remove(&token);
-        self.check_sloppy_answer(monitor, member, token, &answer);
-        let is_garbage = in_flight.is_some_and(|asked| self.check_chunk_answer(monitor, &asked, &answer));
-        if let Some(asked) = in_flight.filter(|_| !is_garbage) {
-            self.check_service(monitor, &asked, &answer);
-        }
-        if self.is_calm() && !is_garbage {
-            monitor.report(
-                self.now_us,
-                Promise::ChangesUnnoticed,
-                layouts::check_undisturbed(
-                    &answer,
-                    in_flight
-                        .as_ref()
-                        .map_or(u64::MAX, |at| self.now_us.saturating_sub(at.arrival_us)),
-                ),
-            );
-        }
-        if let Answer::Put(outcome) = &answer
-            && let Some((write, w)) = in_flight.and_then(|at| at.write)
-        {
-            self.check_ack(monitor, write, w, outcome);
-            // A write waits for a second zone for half of its time. Clocks drift, so the check leaves a margin.
-            if in_flight.is_some_and(|at| self.now_us < at.arrival_us + u64::from(at.deadline_ms) * 490) {
-                let (truth, layout) = (&monitor.truth, monitor.truth.layout_of(outcome).unwrap_or(&self.layout));
-                let found = hosts::check_zones(truth, truth.write(write).key, outcome, w, layout);
-                monitor.report(self.now_us, Promise::SyncedAcks, found);
-            }
-        }
+        self.check_answer(monitor, member, token, in_flight, &answer);
         monitor.trace.mix([self.now_us, member as u64, 2, token.0]);
         monitor.trace.line(self.now_us, || {
             format!("n{member} answers {}: {}", token.0, trace_text::answer(&answer))
@@ -452,30 +326,6 @@ impl World {
         let at_us = self.now_us + self.rng.between(50, 500);
         self.queue
             .push(at_us, Event::Client(ClientEvent::Answer(token, Box::new(answer))));
-    }
-
-    fn check_ack(&self, monitor: &mut Monitor, write: crate::truth::WriteIx, w: u8, outcome: &PutOutcome) {
-        let key = monitor.truth.write(write).key;
-        let found = durable::check_ack(&monitor.truth, key, outcome, w, &self.ids).or_else(|| {
-            let hosts = Some(&self.plan.hosts).filter(|hosts| !hosts.is_empty())?;
-            hosts::check_ack(&monitor.truth, key, outcome, w, hosts)
-        });
-        monitor.report(self.now_us, Promise::SyncedAcks, found);
-    }
-}
-
-/// The outcome of a put that an effect reports, to a client or to the member that has forwarded the put.
-fn put_outcome(effect: &Effect) -> Option<&PutOutcome> {
-    match effect {
-        Effect::Answer(_, Answer::Put(outcome)) => Some(outcome),
-        Effect::Send(_, envelope) => match &envelope.message {
-            Message::ForwardReply {
-                answer: Answer::Put(outcome),
-                ..
-            } => Some(outcome),
-            _ => None,
-        },
-        _ => None,
     }
 }
 
@@ -494,22 +344,4 @@ fn wanted_us(node: &Node, rare: RareWork) -> Option<u64> {
         .chain(node.next_layout_us())
         .chain(rare)
         .min()
-}
-
-/// The message after encoding and decoding, which must not change it.
-fn through_wire(monitor: &mut Monitor, now_us: u64, envelope: Envelope) -> Envelope {
-    monitor.coverage.note(Situation::WireRoundTrips);
-    let (head, payload) = encode(&envelope);
-    match decode(head.into(), payload) {
-        Ok(read) if read == envelope => read,
-        Ok(read) => {
-            let what = format!("sent {envelope:?}, read {read:?}");
-            monitor.violated(now_us, Promise::WireFaithful, what);
-            envelope
-        }
-        Err(error) => {
-            monitor.violated(now_us, Promise::WireFaithful, format!("{error:?} in {envelope:?}"));
-            envelope
-        }
-    }
 }

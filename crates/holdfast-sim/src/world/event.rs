@@ -9,7 +9,7 @@ use holdfast_core::wire::request::ClientRequest;
 
 use super::{ActiveFault, ClientEvent, ClientIx, codes, damaged_files, loads};
 
-pub(super) enum Event {
+pub(crate) enum Event {
     Deliver {
         from: usize,
         to: usize,

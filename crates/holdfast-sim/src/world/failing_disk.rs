@@ -5,20 +5,15 @@
 //! a launcher has no watchdog, and waits for its disk for as long as the faults last.
 
 use holdfast_core::layout::duty::DiskDuty;
-use holdfast_core::layout::{Layout, MemberRole};
-use holdfast_core::node::EndCause;
-use holdfast_core::node::Input;
-use holdfast_core::registry::N_DEFAULT;
-use holdfast_core::types::member::state::MemberState;
+use holdfast_core::layout::{Layout, Member, MemberRole};
+use holdfast_core::node::{EndCause, Input};
+use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::Effect;
 use holdfast_store::MemoryStore;
 
-use super::operator::REPLACE_AFTER_MS;
-use super::{Event, Process, SimulatedMachine, World};
-use crate::checkers::{Promise, failed_disks};
+use super::{Event, Process, World};
 use crate::coverage::Situation;
-use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 
 /// A member ends when its disk has hung for this long (rule K3).
@@ -29,16 +24,6 @@ const UNWATCHED_HANG_US: u64 = 75_000_000;
 
 /// The shortest and the longest time until a failed disk is tried again.
 const REMOUNT_US: (u64, u64) = (500_000, 8_000_000);
-
-/// Time after the last fault within which a failed disk must be replaced: members find each other, notice
-/// the dead one, wait for the autopilot's time, and choose a layout.
-const REPLACED_WITHIN_US: u64 = 80_000_000;
-
-/// The autopilot must know of a spare that all could reach for this long. Its choice may be as old as 15 s.
-const SPARE_KNOWN_US: u64 = 35_000_000;
-
-/// The highest N to which the simulated operator changes a bucket.
-const COPIES_MAX: u8 = 5;
 
 impl World {
     /// Whether a disk hangs, and should do so for longer.
@@ -143,26 +128,6 @@ impl World {
         }
     }
 
-    /// Whether the victim's disk has failed for good, and nothing keeps the autopilot from replacing it.
-    /// Codes give the autopilot further reasons to wait, so a run with codes does not rely on it.
-    pub(super) fn awaits_replacement(&self) -> bool {
-        let (victim, Some(changes)) = (&self.members[self.victim()], self.plan.changes) else {
-            return false;
-        };
-        let n_known_to = |of: &SimulatedMachine| match &of.process {
-            Process::Up(node) => node.registry().buckets().map(|bucket| bucket.settings.n).max(),
-            _ => None,
-        };
-        let n_min = changes.copies_min.map_or(N_DEFAULT, |_| COPIES_MAX);
-        let n = self.members.iter().filter_map(n_known_to).fold(n_min, u8::max);
-        let is_on = self.layout.settings().replace_after_ms == REPLACE_AFTER_MS;
-        is_on
-            && self.plan.erasure.is_none()
-            && victim.is_dead
-            && victim.failed_run.is_some()
-            && failed_disks::is_replaceable(&self.layout, victim.id, n)
-    }
-
     /// In two seeds of three, a spare of the victim's host is mounted at the path of its failed disk. The launcher tells
     /// that to every run of the spare.
     pub(super) fn swap_failed_disk(&mut self, monitor: &mut Monitor) {
@@ -170,7 +135,7 @@ impl World {
             return;
         }
         let dead = self.ids[self.victim()];
-        let spares = failed_disks::spares_beside(&self.layout, dead);
+        let spares = spares_beside(&self.layout, dead);
         if let Some(spare) = spares.first().and_then(|spare| self.number_of(*spare))
             && self.members[spare].is_up()
             && !self.members[spare].is_paused(self.now_us)
@@ -179,59 +144,23 @@ impl World {
             self.feed(monitor, spare, Input::Duty(DiskDuty::Replace(dead)));
         }
     }
+}
 
-    /// Ends the wait for a replacement that has not come in time, or is not possible after all.
-    pub(super) fn check_replaced(&mut self, monitor: &mut Monitor) {
-        let victim = self.victim();
-        let Some(healed_us) = self.healed_us.filter(|_| self.members[victim].is_dead) else {
-            return;
-        };
-        if !self.awaits_replacement() || self.now_us < healed_us + REPLACED_WITHIN_US {
-            return self.revive_if_awaited();
-        }
-        // The run that failed may have been too short for the others to hear of it after an earlier goodbye.
-        let has_heard_goodbye = |of: &SimulatedMachine| {
-            let now = of.clock.read(self.now_us);
-            matches!(&of.process, Process::Up(node) if node.member_state(now, self.ids[victim]) == MemberState::Stopped)
-        };
-        let excuse = self
-            .members
-            .iter()
-            .any(has_heard_goodbye)
-            .then_some(Exemption::EarlierGoodbyeHeard);
-        let what = format!("the disk of n{victim} has failed, and the autopilot does not replace it");
-        monitor.report_unless(self.now_us, Promise::FailedDiskReplaced, Some(what), excuse);
-        self.victim_returns(monitor);
-    }
+/// The spares that have the host and the zone of a member.
+#[must_use]
+pub fn spares_beside(layout: &Layout, node: NodeId) -> Vec<NodeId> {
+    let is_beside = |spare: &&Member| {
+        let member = layout.member(node);
+        member.is_some_and(|member| (&member.zone, &member.host) == (&spare.zone, &spare.host))
+    };
+    spares_for(layout, node)
+        .filter(is_beside)
+        .map(|spare| spare.id)
+        .collect()
+}
 
-    /// If the newest layout is the autopilot's, it must have preferred a spare of the dead member's host.
-    pub(super) fn check_successor(&self, monitor: &mut Monitor, before: &Layout) {
-        let dead = self.ids[self.victim()];
-        let has_autopilot = self.plan.changes.is_some_and(|changes| changes.has_autopilot);
-        // A victim that `BudgetSpent` has destroyed may be replaced by the operator.
-        if !has_autopilot
-            || self.members[self.victim()].has_left
-            || !before.is_serving(dead)
-            || self.layout.role(dead) != Some(MemberRole::Gone)
-        {
-            return;
-        }
-        monitor.coverage.note(Situation::AutopilotRemovals);
-        let beside = failed_disks::spares_beside(before, dead);
-        if beside.iter().any(|spare| self.layout.is_serving(*spare)) {
-            return monitor.coverage.note(Situation::ReplacedOnHost);
-        }
-        let number_of = |node| self.number_of(node).expect("members are machines");
-        let is_known = |spare| {
-            before.voters().filter(|voter| *voter != dead).all(|voter| {
-                let good_since_us = self.pair(number_of(voter), number_of(spare)).good_since_us;
-                let connected_us = self.contacts[number_of(voter)][number_of(spare)].connected_us;
-                good_since_us.is_some_and(|since_us| since_us.max(connected_us) + SPARE_KNOWN_US <= self.now_us)
-            })
-        };
-        if beside.into_iter().any(is_known) {
-            let what = format!("the autopilot replaces {dead}, but not by the spare of its host");
-            monitor.violated(self.now_us, Promise::FailedDiskReplaced, what);
-        }
-    }
+/// The spares that may replace a member. Only a witness replaces a witness (rule W5).
+pub(crate) fn spares_for(layout: &Layout, node: NodeId) -> impl Iterator<Item = &Member> {
+    let members = (layout.members().iter()).filter(move |member| member.is_witness == layout.is_witness(node));
+    members.filter(|member| layout.role(member.id) == Some(MemberRole::Spare))
 }

@@ -10,7 +10,6 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::message::{Envelope, Message};
 
-use super::puts::PutsSeen;
 use super::{Event, World};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
@@ -27,7 +26,7 @@ const REDIAL_US: u64 = 1_000_000;
 /// How often it is killed at most.
 const DEATHS_MAX: u64 = 3;
 
-pub(super) struct SimulatedGateway {
+pub(crate) struct SimulatedGateway {
     machine: Gateway,
     pub(super) incarnation: u32,
     timer_at_us: Option<u64>,
@@ -44,7 +43,7 @@ impl World {
         self.gateway.is_some().then_some(self.members.len())
     }
 
-    pub(super) fn is_gateway(&self, number: usize) -> bool {
+    pub(crate) fn is_gateway(&self, number: usize) -> bool {
         number == self.members.len()
     }
 
@@ -103,7 +102,7 @@ impl World {
         });
         self.disconnect_clients(self.members.len());
         monitor.coverage.note(Situation::GatewayDied);
-        self.rules.puts[self.members.len()] = PutsSeen::default();
+        self.rules.puts[self.members.len()] = Default::default();
         self.start_gateway(incarnation);
     }
 
@@ -126,11 +125,11 @@ impl World {
         }
     }
 
-    pub(super) fn id_of(&self, number: usize) -> NodeId {
+    pub(crate) fn id_of(&self, number: usize) -> NodeId {
         self.ids.get(number).copied().unwrap_or(GATEWAY)
     }
 
-    pub(super) fn number_of(&self, id: NodeId) -> Option<usize> {
+    pub(crate) fn number_of(&self, id: NodeId) -> Option<usize> {
         let member = self.ids.iter().position(|member| *member == id);
         member.or_else(|| self.gateway_number().filter(|_| id == GATEWAY))
     }

@@ -5,8 +5,6 @@
 //! random stream, so that they do not change the fate of the messages.
 
 use bytes::Bytes;
-
-use holdfast_core::gossip::{PERIOD_US, SUSPICION_US};
 use holdfast_core::node::Input;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::ids::NodeId;
@@ -14,19 +12,13 @@ use holdfast_core::types::member::state::MemberState;
 use holdfast_core::wire::effect::Notice;
 use holdfast_core::wire::format::datagram::DATAGRAM_BYTES_MAX;
 
-use super::reach::RECOVERED_US;
+use super::reach::MemberPair;
 use super::{Event, Process, SimulatedMachine, World};
-use crate::checkers::membership::{self, MemberPair};
-use crate::checkers::{Promise, failed_disks};
 use crate::coverage::Situation;
-use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 
 /// Time between two inspections of what members think of each other.
 const INSPECTION_US: u64 = 1_000_000;
-
-/// Only one clock at a time is off by more than this.
-const FAR_OFF_MS: u64 = 60_000;
 
 impl World {
     /// When the next event is due, including gossip.
@@ -128,15 +120,9 @@ impl World {
             },
             ClusterEvent::MemberDown(node) => {
                 monitor.coverage.note(Situation::Deaths);
-                if let Some(of) = self.ids.iter().position(|id| *id == node) {
-                    let found = membership::check_verdict(self.now_us, &self.pair(member, of));
-                    monitor.report(self.now_us, Promise::HealthySeenUp, found);
-                }
+                self.check_seen_down(monitor, member, node);
             }
-            ClusterEvent::MemberStopped(node) => {
-                let found = self.check_goodbye(member, node);
-                monitor.report(self.now_us, Promise::FailedDiskReplaced, found);
-            }
+            ClusterEvent::MemberStopped(node) => self.check_seen_stopped(monitor, member, node),
             ClusterEvent::ClockOff { .. } => monitor.coverage.note(Situation::ClocksOff),
             ClusterEvent::Filled => {
                 monitor.coverage.note(Situation::DisksFilled);
@@ -170,24 +156,12 @@ impl World {
             | Notice::OldRowsNeedSalvage
             | Notice::BeyondRepair(_)
             | Notice::RecordTakenFromFormerHome(_) => {}
-            Notice::DeletionRefused { check, key } => {
-                let what = format!("n{member} keeps {} by {}", key.escape_ascii(), check.rule());
-                monitor.violated(self.now_us, Promise::NoDeletionRefused, what);
-            }
+            Notice::DeletionRefused { check, key } => self.report_refused_deletion(monitor, member, check.rule(), key),
         }
     }
 
-    fn check_goodbye(&self, observer: usize, node: NodeId) -> Option<String> {
-        let failed_run = self.members.iter().find(|of| of.id == node)?.failed_run?;
-        let Process::Up(process) = &self.members[observer].process else {
-            return None;
-        };
-        let views = process.members(self.members[observer].clock.read(self.now_us));
-        failed_disks::check_goodbye(observer, views.iter().find(|view| view.node == node)?, failed_run)
-    }
-
     /// The true state of two members, and what the first believes of the second.
-    pub(super) fn pair(&self, observer: usize, of: usize) -> MemberPair {
+    pub(crate) fn pair(&self, observer: usize, of: usize) -> MemberPair {
         let [one, other] = [&self.members[observer], &self.members[of]];
         let links_good_us = self
             .network
@@ -219,114 +193,18 @@ impl World {
         }
     }
 
-    fn pairs(&self) -> impl Iterator<Item = MemberPair> + '_ {
-        let count = self.members.len();
-        let pairs = (0..count).flat_map(move |observer| (0..count).map(move |of| (observer, of)));
-        pairs
-            .filter(|(observer, of)| {
-                observer != of
-                    && [*observer, *of]
-                        .iter()
-                        .all(|member| self.layout.role(self.ids[*member]).is_some())
-            })
-            .map(|(observer, of)| self.pair(observer, of))
-    }
-
     /// Whether `dead` is down, and the process of `member` is too young to know its last generation.
-    fn has_started_since_death(&self, member: usize, dead: usize) -> bool {
+    pub(crate) fn has_started_since_death(&self, member: usize, dead: usize) -> bool {
         self.members[dead].is_down() && self.members[member].up_since_us >= self.members[dead].down_since_us
     }
 
-    /// A member that was isolated has judged nobody, so it still tells a restarted one that the dead one is alive.
-    fn is_misled_by_isolated(&self, observer: usize, dead: usize) -> bool {
-        let died_us = self.members[dead].down_since_us;
-        let revived_us = self.contacts[observer][dead].revived_us;
-        let has_old_news = |other: usize| {
-            let of = &self.members[other];
-            let is_back = of.is_up() && of.isolations.has_ended_within(died_us..=revived_us);
-            is_back && of.up_since_us < died_us && of.isolations.explain_delay(self.now_us, &self.pair(other, dead))
-        };
-        self.has_started_since_death(observer, dead) && (0..self.members.len()).any(has_old_news)
-    }
-
-    fn excuse_for_unnoticed_death(&self, pair: &MemberPair) -> Option<Exemption> {
-        let ((observer, dead), died_us) = (pair.names, pair.dead_since_us?);
-        if self.members[observer].isolations.explain_delay(self.now_us, pair) {
-            return Some(Exemption::ObserverWasIsolated);
-        }
-        // Old news spreads, so it outlives the process that got it or brought it.
-        let mut misled_us = self.contacts.iter().filter_map(|contacts| contacts[dead].misled_us);
-        let is_misled = misled_us.any(|at_us| died_us <= at_us && self.now_us < at_us + membership::DEAD_WITHIN_US)
-            || self.is_misled_by_isolated(observer, dead);
-        let has_restarted_unseen = self.contacts[observer][dead].heard_us < self.members[dead].up_since_us;
-        let has_just_healed = |other: usize| {
-            let healed_us = self.contacts[other][observer].cut_us;
-            !self.network.is_cut(other, observer)
-                && died_us <= healed_us
-                && self.now_us < healed_us + SUSPICION_US + 2 * PERIOD_US
-        };
-        let has_late_news = pair.state == Some(MemberState::Suspect)
-            && has_restarted_unseen
-            && (0..self.members.len()).any(has_just_healed);
-        (is_misled.then_some(Exemption::DeadHeardAfterRestart))
-            .or(has_late_news.then_some(Exemption::DeadHeardOfAfterCut))
-    }
-
     pub(super) fn inspect(&mut self, monitor: &mut Monitor) {
-        for pair in self.pairs() {
-            let found = membership::check_held_down(self.now_us, &pair);
-            monitor.report(self.now_us, Promise::HealthySeenUp, found);
-            let found = membership::check_dead(self.now_us, &pair);
-            let excuse = found.as_ref().and_then(|_| self.excuse_for_unnoticed_death(&pair));
-            monitor.report_unless(self.now_us, Promise::DeadSeenDown, found, excuse);
-        }
+        self.check_pairs(monitor);
         self.swap_failed_disk(monitor);
         self.check_replaced(monitor);
         self.check_clocks_noticed(monitor);
         self.watch_budget(monitor);
         self.plan_inspections();
-    }
-
-    /// Rule S4 goes by what a node knows of its clock, so a node whose clock is far off must come to know that.
-    fn check_clocks_noticed(&self, monitor: &mut Monitor) {
-        for (member, of) in self.members.iter().enumerate() {
-            let since_us = self.now_us.saturating_sub(RECOVERED_US);
-            let is_steady = |peer: &usize| {
-                self.has_long_reached(member, *peer, since_us)
-                    && self.members[*peer].struck_us + RECOVERED_US < since_us
-            };
-            if of.clock.offset_ms.unsigned_abs() > FAR_OFF_MS
-                && matches!(&of.process, Process::Up(node) if node.clock_off_ms().is_none())
-                && self.present().iter().all(is_steady)
-            {
-                let what = format!(
-                    "n{member} has not noticed that its clock is off by {} ms",
-                    of.clock.offset_ms
-                );
-                monitor.violated(self.now_us, Promise::RightClockFirst, what);
-            }
-        }
-    }
-
-    /// After all faults have ended, every member must know the present state of every other.
-    pub fn check_all_up(&mut self, monitor: &mut Monitor) {
-        for pair in self.pairs() {
-            let found = membership::check_up(&pair);
-            monitor.report(self.now_us, Promise::HealthySeenUp, found);
-        }
-        for member in 0..self.members.len() {
-            let of = &self.members[member];
-            let Process::Up(node) = &of.process else { continue };
-            for view in node.members(of.clock.read(self.now_us)) {
-                let Some(truth) = self.members.iter().find(|other| other.id == view.node) else {
-                    continue;
-                };
-                if let Process::Up(truth) = &truth.process {
-                    let found = membership::check_facts(member, &view, truth);
-                    monitor.report(self.now_us, Promise::FactsSpread, found);
-                }
-            }
-        }
     }
 
     /// Takes a member away, after announcing maintenance, for longer than the others need to
@@ -337,19 +215,5 @@ impl World {
         let connected_to = present[present.partition_point(|other| *other <= member) % present.len()];
         self.feed(monitor, connected_to, Input::Maintain(id, true));
         self.kill(monitor, member, false, lasts_us);
-    }
-
-    /// Every member must know that this one is in maintenance.
-    pub fn check_maintenance(&mut self, monitor: &mut Monitor, member: usize) {
-        let id = self.ids[member];
-        for observer in 0..self.members.len() {
-            let of = &self.members[observer];
-            let Process::Up(node) = &of.process else { continue };
-            let views = node.members(of.clock.read(self.now_us));
-            if !views.iter().any(|view| view.node == id && view.maintenance.is_some()) {
-                let what = format!("n{observer} does not know that n{member} is in maintenance");
-                monitor.violated(self.now_us, Promise::FactsSpread, what);
-            }
-        }
     }
 }

@@ -7,7 +7,6 @@ use holdfast_core::types::ids::ActorId;
 use holdfast_core::types::storage::{Storage, WriteSeq};
 
 use super::{ClientIx, Event, Process, World};
-use crate::checkers::Promise;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
@@ -22,7 +21,7 @@ const COLLECTION_PARTS_FEW: usize = 3;
 /// In half of the seeds a collection spans several partitions instead, of which hints may block only some.
 const COLLECTION_PARTS_MANY: usize = 40;
 /// Lives that a record may name before old ones are forgotten. Few, so that a run gets there.
-pub(super) const LIVES_KEPT_FEW: usize = 4;
+pub(crate) const LIVES_KEPT_FEW: usize = 4;
 
 /// Time between two comparisons with the next member, in milliseconds. Long, because comparisons
 /// would hide missing handoffs.
@@ -93,11 +92,7 @@ impl World {
                     self.serve(monitor, member, until);
                 }
             }
-            Err(error) => monitor.violated(
-                self.now_us,
-                Promise::Responsive,
-                format!("n{member} cannot start: {error:?}"),
-            ),
+            Err(error) => self.report_failed_start(monitor, member, &error),
         }
     }
 

@@ -16,7 +16,6 @@ use holdfast_store::LoadedRows;
 use super::effects::DISK_US_MAX;
 use super::situations::note_input;
 use super::{Event, Process, World};
-use crate::checkers::Promise;
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
@@ -25,7 +24,7 @@ use crate::trace_text;
 /// Loads that a slow disk refuses because too many wait, per mille.
 const REFUSED_PER_MILLE: u64 = 20;
 
-pub(super) struct PendingLoad {
+pub(crate) struct PendingLoad {
     pub(super) member: usize,
     incarnation: u32,
     token: LoadToken,
@@ -122,10 +121,8 @@ impl World {
             } else if trust != Trust::Sound || of.abstained_us == u64::MAX {
                 of.abstained_us = self.now_us;
             }
-            let found = (of.disk.reads.end_step()).map(|read| format!("n{member} reads {read} on the input `{kind}`"));
-            let has_met_damage = of.disk.reads.has_met_damage() || of.disk.index_errors.get() != index_errors;
-            let excuse = excuse.or(has_met_damage.then_some(Exemption::DamagedDiskRead));
-            monitor.report_unless(self.now_us, Promise::LoadedFirst, found, excuse);
+            let has_index_failed = of.disk.index_errors.get() != index_errors;
+            self.check_loaded(monitor, member, kind, has_index_failed, excuse);
         }
         // Once a request has sent its write, its further loads are for replies, which may demand a second fan-out (rule D4).
         let sends_write = |effect: &Effect| matches!(effect, Effect::Send(_, Envelope { header, message: Message::Write(_) }) if cause.request() == Some(header.request));

@@ -20,17 +20,18 @@ use holdfast_store::MemoryStore;
 
 use super::lifecycle::COMPARE_EVERY_SHORT_MS;
 use super::{InFlight, Process, World};
-use crate::checkers::budget::MachineSet;
-use crate::checkers::{Promise, layouts};
+use crate::checkers::layouts::epochs;
 use crate::coverage::Situation;
+use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
 use crate::plan::FaultKind;
+use crate::promise::Promise;
 
 /// The longest time for which the surviving machines stay off, if they restart.
 const RESTART_US_MAX: u64 = 2_000_000;
 
 /// Disks that were destroyed, until the recovery begins.
-pub(super) struct Loss {
+pub(crate) struct Loss {
     pub(super) disks: MachineSet,
     /// No majority is left, but half of a single machine.
     pub(super) leaves_half: bool,
@@ -299,7 +300,7 @@ impl World {
                 && survivors.any(|home| !changed.is_held_by(&self.members[home].disk.store))
     }
 
-    pub(super) fn check_service(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) {
+    pub(crate) fn check_service(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) {
         let Some(promise) = asked.owed_by else { return };
         monitor.coverage.note(if promise == Promise::HalvesRead {
             Situation::ReadsOfHalves
@@ -313,7 +314,7 @@ impl World {
         }
         // The client has spent the time of its body on retries during the earlier faults.
         let is_late = matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::CommitDeadlinePassed);
-        if !is_late && layouts::check_undisturbed(answer, self.now_us - asked.arrival_us).is_some() {
+        if !is_late && epochs::check_undisturbed(answer, self.now_us - asked.arrival_us).is_some() {
             let what = format!(
                 "n{} fails a request after a loss within the budget: {answer:?}",
                 asked.member

@@ -35,7 +35,7 @@ pub struct DiskBackup {
 
 impl World {
     /// The machine whose disk is affected.
-    pub(super) fn victim(&self) -> usize {
+    pub(crate) fn victim(&self) -> usize {
         self.plan.victim()
     }
 

@@ -12,7 +12,7 @@ use holdfast_store::MemoryStore;
 
 use super::clock::NodeClock;
 use super::disk::RecordingDisk;
-use crate::checkers::membership::Isolations;
+use super::reach::Isolations;
 
 pub enum Process {
     Down,
@@ -185,7 +185,7 @@ impl SimulatedMachine {
     }
 
     /// Queues an operation for the disk's arm, and returns how long it takes with the wait. A backlog ends with its fault.
-    pub(super) fn queue_for_arm(&mut self, now_us: u64, work_us: u64) -> u64 {
+    pub(crate) fn queue_for_arm(&mut self, now_us: u64, work_us: u64) -> u64 {
         let (free_us, slowness) = self.arm_free;
         let wait_us = if slowness == self.slowness {
             free_us.saturating_sub(now_us)

@@ -3,15 +3,14 @@
 
 use std::sync::Arc;
 
-use holdfast_core::layout::{Layout, LayoutStamp, MemberRole};
-use holdfast_core::node::HandoverStage;
-use holdfast_core::types::ids::{ChunkId, NodeId, Partition};
+use holdfast_core::layout::{Layout, MemberRole};
+use holdfast_core::node::{HandoverStage, Node};
+use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
 
 use super::{ClientIx, Event, Process, RecordingDisk, SimulatedMachine, World};
-use crate::checkers::{Promise, layouts};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 
@@ -46,17 +45,13 @@ impl World {
         monitor.trace.line(self.now_us, || {
             format!("n{member} has {}", crate::trace_text::layout(layout))
         });
+        self.check_adoption(monitor, member, layout);
         let of = &mut self.members[member];
         of.adopted_us = self.now_us;
-        if let Some(before) = of.layout.replace(layout.clone()) {
-            monitor.report(
-                self.now_us,
-                Promise::EpochsNeverFall,
-                layouts::check_rise(member, &before, layout),
-            );
-            if layout.members().iter().any(|other| before.role(other.id).is_none()) {
-                of.met_member_us = self.now_us;
-            }
+        if let Some(before) = of.layout.replace(layout.clone())
+            && layout.members().iter().any(|other| before.role(other.id).is_none())
+        {
+            of.met_member_us = self.now_us;
         }
         if layout.role(of.id).is_none() {
             of.has_left = true;
@@ -65,20 +60,12 @@ impl World {
     }
 
     fn layout_chosen(&mut self, monitor: &mut Monitor, layout: &Arc<Layout>) {
-        let found = monitor.layouts.check_chosen(layout);
-        monitor.report(self.now_us, Promise::OneLayoutPerEpoch, found);
+        self.check_chosen_layout(monitor, layout);
         if layout.stamp() <= self.layout.stamp() {
             return;
         }
-        monitor.report(self.now_us, Promise::ZonesKept, layouts::check_zones(layout));
         monitor.truth.follow(layout);
-        if !layout.is_joint() {
-            monitor.report(
-                self.now_us,
-                Promise::FilledFirst,
-                layouts::check_filled(&monitor.truth, layout, &self.ids),
-            );
-        }
+        self.check_newest_layout(monitor, layout);
         let before = std::mem::replace(&mut self.layout, layout.clone());
         for (member, of) in self.members.iter_mut().enumerate() {
             if of.first_layout.is_none() && layout.role(of.id).is_some() {
@@ -248,7 +235,7 @@ impl World {
 
     /// A change must end without a member that was removed, or that the autopilot must remove. Any other one
     /// may be needed.
-    pub(super) fn revive_if_awaited(&mut self) {
+    pub(crate) fn revive_if_awaited(&mut self) {
         let role = self.layout.role(self.ids[self.victim()]);
         if role.is_some_and(|role| role != MemberRole::Gone) && !self.awaits_replacement() {
             self.queue.push(self.now_us, Event::VictimReturns);
@@ -281,39 +268,10 @@ impl World {
             && self.has_conversion_ended()
     }
 
-    /// Whether a node may drop a chunk because all its homes are others, and have had it (rule L5).
-    pub(super) fn is_handed_over(&self, member: usize, chunk: (Partition, ChunkId)) -> bool {
-        let of = &self.members[member];
-        let Process::Up(node) = &of.process else { return false };
-        if node.layout().stamp() == LayoutStamp::FOUNDING || node.layout().is_joint() {
-            return false;
-        }
-        let Some(n) = of
-            .disk
-            .chunk_header(chunk)
-            .and_then(|header| layouts::n_of_any(&node.registry(), header.owner.bucket))
-        else {
-            // A walk of the layout before has removed it.
-            return of.disk.chunk_header(chunk).is_none() && of.disk.has_had_chunk(chunk);
-        };
-        let mut homes = self
-            .members
-            .iter()
-            .filter(|home| node.layout().is_home(home.id, chunk.0, n));
-        homes.all(|home| home.id != of.id && (home.is_disk_lost || home.has_left || home.disk.has_had_chunk(chunk)))
-    }
-
-    /// No member may hold anything of which it is no home.
-    pub fn check_former_homes(&self, monitor: &mut Monitor) {
-        for (member, of) in self.members.iter().enumerate() {
-            if let (Process::Up(node), Some(_)) = (&of.process, self.plan.changes) {
-                let found = layouts::check_nothing_left(of.id, node, &of.disk.store, |id| of.disk.was_hinted(id));
-                monitor.report(
-                    self.now_us,
-                    Promise::HandedOver,
-                    found.map(|what| format!("n{member} {what}")),
-                );
-            }
+    pub(crate) fn node_of(&self, member: usize) -> Option<&Node> {
+        match &self.members.get(member)?.process {
+            Process::Up(node) => Some(node),
+            _ => None,
         }
     }
 }

@@ -2,54 +2,49 @@
 //!
 //! The world feeds the nodes and carries out their effects. It does not decide what clients do:
 //! they get [`ClientEvent`]s. It does not decide what is right either: it shows every step to the
-//! [`Monitor`]. Messages are passed as values; in some seeds they are encoded and decoded on the
+//! methods that `checkers` adds to it. Messages are passed as values; in some seeds they are encoded and decoded on the
 //! way.
 
 mod absence;
+mod aimed_faults;
 mod budget;
-mod catching_up;
-mod chunks;
+pub(crate) mod chunks;
 mod clock;
 mod codes;
 mod damaged_files;
 mod dead_disks;
-mod disk;
+pub(crate) mod disk;
 mod effects;
 mod event;
-mod evidence;
-mod failing_disk;
+pub(crate) mod failing_disk;
 mod faults;
 mod gateway;
 mod gossip;
-mod handovers;
 mod hosts;
-mod lifecycle;
-mod listings;
+pub(crate) mod lifecycle;
 mod loads;
 mod losses;
 mod lost_disk;
 mod machine;
 mod members;
 mod network;
-mod operator;
+pub(crate) mod operator;
 mod outage;
-mod pieces;
-mod puts;
 pub(crate) mod queue;
-mod reach;
-mod reads;
+pub(crate) mod reach;
+mod read_watch;
 mod recovery;
 mod rollback;
 mod rot;
-mod rules;
 mod situations;
 mod wide_area;
 mod witness;
-mod worklists;
+pub(crate) mod worklists;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use event::{Event, addressee};
 use holdfast_core::gateway::GatewayInput;
 use holdfast_core::layout::{Budget, Layout, LayoutStamp};
 use holdfast_core::node::Input;
@@ -59,22 +54,21 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest};
 use holdfast_store::LoadedRows;
+use queue::EventQueue;
 
-use crate::checkers::Promise;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
 use crate::plan::SeedPlan;
+use crate::promise::Promise;
 use crate::rng::{Rng, Stream};
 use crate::truth::WriteIx;
 use crate::uplinks::Uplinks;
 
+pub use chunks::PATIENT_DEADLINE_MS;
 pub use disk::RecordingDisk;
-use event::{Event, addressee};
 pub use faults::ActiveFault;
 pub use machine::{Process, SimulatedMachine};
 pub use network::Network;
-pub use pieces::PATIENT_DEADLINE_MS;
-use queue::EventQueue;
 
 /// The number of a client in the run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -103,7 +97,7 @@ pub enum Disconnect {
 /// Rare tasks that the world wakes nodes for. Usually it does not, because a run would never become
 /// silent.
 #[derive(Clone, Copy, Debug, Default)]
-struct RareWork {
+pub(crate) struct RareWork {
     sweeps: bool,
     /// Includes comparisons.
     scrubs: bool,
@@ -111,12 +105,12 @@ struct RareWork {
 
 /// A request that waits for its reply.
 #[derive(Clone, Copy, Debug)]
-struct InFlight {
-    arrival_us: u64,
-    deadline_ms: u32,
-    member: usize,
-    write: Option<(WriteIx, u8)>,
-    chunk: Option<pieces::ChunkRequest>,
+pub(crate) struct InFlight {
+    pub(crate) arrival_us: u64,
+    pub(crate) deadline_ms: u32,
+    pub(crate) member: usize,
+    pub(crate) write: Option<(WriteIx, u8)>,
+    pub(crate) chunk: Option<chunks::ChunkRequest>,
     /// The promise that it breaks if it fails.
     owed_by: Option<Promise>,
     changed: Option<losses::ChangedVersion>,
@@ -131,6 +125,14 @@ pub enum WorldStep {
     Silent,
 }
 
+/// What the checkers remember from one step to the next. They are a layer above the world, so they supply the types.
+pub(crate) trait Judged {
+    type ReadEvidence: Default;
+    type RuleEvidence;
+
+    fn rule_evidence(members: usize) -> Self::RuleEvidence;
+}
+
 pub struct World {
     /// True time since the start.
     pub now_us: u64,
@@ -139,12 +141,12 @@ pub struct World {
     pub ids: Vec<NodeId>,
     /// The newest layout that was chosen.
     pub layout: Arc<Layout>,
-    plan: SeedPlan,
+    pub(crate) plan: SeedPlan,
     /// The chunks of the last removal, which every member gets.
-    removed_last: Vec<(Partition, ChunkId)>,
-    awaits_rare: RareWork,
+    pub(crate) removed_last: Vec<(Partition, ChunkId)>,
+    pub(crate) awaits_rare: RareWork,
     pub cluster: ClusterId,
-    planted: Option<Planted>,
+    pub(crate) planted: Option<Planted>,
     rng: Rng,
     fault_rng: Rng,
     gossip_rng: Rng,
@@ -153,57 +155,57 @@ pub struct World {
     code_rng: Rng,
     loss_rng: Rng,
     witness_rng: Rng,
-    asked_changes: BTreeMap<ClientToken, operator::AskedChange>,
+    pub(crate) asked_changes: BTreeMap<ClientToken, operator::AskedChange>,
     /// The newest layout in which an operator was left without the outcome of a change.
-    undecided_in: Option<LayoutStamp>,
+    pub(crate) undecided_in: Option<LayoutStamp>,
     /// The newest layout whose successor a member may accept or have accepted, and until when.
-    voting_until: Option<(LayoutStamp, u64)>,
+    pub(crate) voting_until: Option<(LayoutStamp, u64)>,
     /// The spare that last received `DiskDuty::Replace` for the failed disk.
-    swapped_in: Option<usize>,
+    pub(crate) swapped_in: Option<usize>,
     /// When the safety phase began.
-    faults_from_us: Option<u64>,
+    pub(crate) faults_from_us: Option<u64>,
     queue: EventQueue<Event>,
     /// Events of gossip. They do not count when the run waits for silence.
     gossip_queue: EventQueue<Event>,
-    network: Network,
-    uplinks: Option<Uplinks>,
+    pub(crate) network: Network,
+    pub(crate) uplinks: Option<Uplinks>,
     /// When the next [`Event::Uplinks`] is due.
-    uplinks_at_us: Option<u64>,
+    pub(crate) uplinks_at_us: Option<u64>,
     /// By process and peer, the gateway included.
-    contacts: Vec<Vec<reach::Contact>>,
-    reads: reads::ReadEvidence,
-    rules: rules::RuleEvidence,
+    pub(crate) contacts: Vec<Vec<reach::Contact>>,
+    pub(crate) reads: <Self as Judged>::ReadEvidence,
+    pub(crate) rules: <Self as Judged>::RuleEvidence,
     /// The completions of disk operations that hang.
-    hanging: Vec<Event>,
-    outage: outage::Outage,
-    missed_writes: Vec<outage::MissedWrites>,
+    pub(crate) hanging: Vec<Event>,
+    pub(crate) outage: outage::Outage,
+    pub(crate) missed_writes: Vec<outage::MissedWrites>,
     /// Until when no disk can read the pieces that it has.
-    pieces_unreadable_until_us: u64,
-    absence: absence::Absence,
-    gateway: Option<gateway::SimulatedGateway>,
-    in_flight: BTreeMap<ClientToken, InFlight>,
+    pub(crate) pieces_unreadable_until_us: u64,
+    pub(crate) absence: absence::Absence,
+    pub(crate) gateway: Option<gateway::SimulatedGateway>,
+    pub(crate) in_flight: BTreeMap<ClientToken, InFlight>,
     /// When each client last wanted to be woken.
-    wakes_us: Vec<u64>,
-    next_token: u64,
-    lost_answers: u64,
-    uses_wire: bool,
-    healed: bool,
+    pub(crate) wakes_us: Vec<u64>,
+    pub(crate) next_token: u64,
+    pub(crate) lost_answers: u64,
+    pub(crate) uses_wire: bool,
+    pub(crate) healed: bool,
     /// When the liveness phase began.
-    healed_us: Option<u64>,
-    faults_left: u64,
+    pub(crate) healed_us: Option<u64>,
+    pub(crate) faults_left: u64,
     /// A backup of the victim's disk, to be restored.
-    old_copy: Option<lost_disk::DiskBackup>,
+    pub(crate) old_copy: Option<lost_disk::DiskBackup>,
     /// Damage that strikes right after the victim's next sync.
-    aimed_damage: Option<Box<damaged_files::PlannedDamage>>,
+    pub(crate) aimed_damage: Option<Box<damaged_files::PlannedDamage>>,
     /// When a table of the victim was last damaged.
-    table_damaged_us: Option<u64>,
+    pub(crate) table_damaged_us: Option<u64>,
     /// The rows for which a disk held a hint when it was lost, each with the context of that hint.
-    lost_hints: Vec<(Vec<u8>, Context)>,
+    pub(crate) lost_hints: Vec<(Vec<u8>, Context)>,
     /// Two disks that have died together, until the operator has replaced them.
-    dead_disks: Option<[NodeId; 2]>,
-    last_budget: Option<Budget>,
-    loss: Option<losses::Loss>,
-    recovery: Option<recovery::Recovery>,
+    pub(crate) dead_disks: Option<[NodeId; 2]>,
+    pub(crate) last_budget: Option<Budget>,
+    pub(crate) loss: Option<losses::Loss>,
+    pub(crate) recovery: Option<recovery::Recovery>,
     /// Events processed, to notice a run that would never end.
     pub events: u64,
 }
@@ -245,8 +247,8 @@ impl World {
             uplinks,
             uplinks_at_us: None,
             contacts: vec![vec![reach::Contact::default(); ids.len() + 1]; ids.len() + 1],
-            reads: reads::ReadEvidence::default(),
-            rules: rules::RuleEvidence::new(ids.len()),
+            reads: Default::default(),
+            rules: Self::rule_evidence(ids.len()),
             hanging: Vec::new(),
             outage: outage::Outage::default(),
             missed_writes: Vec::new(),

@@ -9,16 +9,15 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::effect::ClientToken;
 
 use super::{Event, Process, World};
-use crate::checkers::Promise;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::plan::{FaultKind, MembersPlan};
 
 /// The autopilot's wait in milliseconds: longer than a fault, and shorter than a run.
-pub(super) const REPLACE_AFTER_MS: u64 = 16_000;
+pub(crate) const REPLACE_AFTER_MS: u64 = 16_000;
 
 /// A change that waits for its answer.
-pub(super) struct AskedChange {
+pub(crate) struct AskedChange {
     kind: Situation,
     /// The layout of the member that was asked.
     pub(super) stamp: LayoutStamp,
@@ -225,10 +224,7 @@ impl World {
             Err(LayoutRefusal::Undecided) => self.undecided_in = self.undecided_in.max(Some(asked.stamp)),
             Ok(stamp) => {
                 monitor.coverage.note(asked.kind);
-                let found = asked
-                    .preview
-                    .and_then(|preview| monitor.layouts.check_preview(*stamp, &preview));
-                monitor.report(self.now_us, Promise::OneLayoutPerEpoch, found);
+                self.check_change_made(monitor, *stamp, asked.preview.as_ref());
             }
             Err(LayoutRefusal::Outdated) => monitor.coverage.note(Situation::ChangesOutrun),
             Err(_) => {}

@@ -29,7 +29,7 @@ const FEIGNED_EVERY_US: u64 = 40_000_000;
 const FEIGNED_AFTER_FAULTS_US: u64 = 80_000_000;
 
 #[derive(Default)]
-pub(super) struct Outage {
+pub(crate) struct Outage {
     /// When the members return.
     ends_us: u64,
     backlog_ends_us: u64,
@@ -55,7 +55,7 @@ impl Outage {
 }
 
 /// Until when a member misses the writes of a place.
-pub(super) struct MissedWrites {
+pub(crate) struct MissedWrites {
     place: Place,
     member: usize,
     until_us: u64,

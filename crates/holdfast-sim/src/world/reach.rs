@@ -3,35 +3,36 @@
 //! The world owns the connections, links and disks, so it knows. Two obstacles are decisions of a node: a verdict of
 //! gossip, and the refusal to answer for a disk. Each counts only while the world knows a cause for it.
 
+use holdfast_core::gossip::ISOLATED_AFTER_US;
 use holdfast_core::types::member::state::MemberState;
 
 use super::World;
 
 /// Nodes have noticed the end of a fault after this long.
-pub(super) const RECOVERED_US: u64 = 10_000_000;
+pub(crate) const RECOVERED_US: u64 = 10_000_000;
 
 /// When each of these things last happened between a process and one peer.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Contact {
+pub(crate) struct Contact {
     /// A message or datagram of the peer arrived.
-    pub(super) heard_us: u64,
+    pub(crate) heard_us: u64,
     /// The connection was made or lost.
-    pub(super) connected_us: u64,
+    pub(crate) connected_us: u64,
     /// A cut of the link to the peer began or ended.
-    pub(super) cut_us: u64,
+    pub(crate) cut_us: u64,
     /// The world dropped a message to the peer, although the link had no fault.
-    pub(super) dropped_us: u64,
+    pub(crate) dropped_us: u64,
     /// The peer was asked to store a hint.
-    pub(super) hinted_us: u64,
+    pub(crate) hinted_us: u64,
     /// Gossip reported the peer as alive again.
-    pub(super) revived_us: u64,
+    pub(crate) revived_us: u64,
     /// A process that had started after the peer's death got old news of the peer (rule F1).
-    pub(super) misled_us: Option<u64>,
+    pub(crate) misled_us: Option<u64>,
 }
 
 /// Why a member may not have answered another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Obstacle {
+pub(crate) enum Obstacle {
     /// It did not run, or there was no working connection.
     Unreachable,
     /// A fault has just ended, and gossip had not noticed that yet.
@@ -44,7 +45,7 @@ pub(super) enum Obstacle {
 
 impl World {
     /// What stood between two members at any moment from `since_us` until now.
-    pub(super) fn obstacle(&self, from: usize, to: usize, since_us: u64) -> Option<Obstacle> {
+    pub(crate) fn obstacle(&self, from: usize, to: usize, since_us: u64) -> Option<Obstacle> {
         if from != to {
             let is_cut = |a: usize, b: usize| self.network.is_cut(a, b) || self.contacts[a][b].cut_us >= since_us;
             if !self.is_connected_since(from, to, since_us) || is_cut(from, to) || is_cut(to, from) {
@@ -77,7 +78,7 @@ impl World {
     }
 
     /// The last time at which a fault could delay an answer.
-    pub(super) fn delayed_until_us(&self, from: usize, to: usize) -> u64 {
+    pub(crate) fn delayed_until_us(&self, from: usize, to: usize) -> u64 {
         let peer = &self.members[to];
         if peer.slowness > 1 || peer.is_disk_hung {
             return self.now_us;
@@ -90,7 +91,7 @@ impl World {
     }
 
     /// Whether nothing has disturbed two members for so long before `since_us` that each must know the other to be up.
-    pub(super) fn has_long_reached(&self, from: usize, to: usize, since_us: u64) -> bool {
+    pub(crate) fn has_long_reached(&self, from: usize, to: usize, since_us: u64) -> bool {
         let good_since_us = self.pair(from, to).good_since_us;
         good_since_us.is_some_and(|good_us| good_us + RECOVERED_US <= since_us)
             && (from == to || self.is_connected_since(from, to, since_us))
@@ -100,5 +101,38 @@ impl World {
         self.members[to].is_up()
             && self.members[from].connected_to[to] == Some(self.members[to].incarnation)
             && self.contacts[from][to].connected_us < since_us
+    }
+}
+
+/// Two members.
+#[derive(Clone, Copy, Debug)]
+pub struct MemberPair {
+    /// The numbers of the observer and the observed member.
+    pub names: (usize, usize),
+    /// What the observer believes. `None`: it does not run.
+    pub state: Option<MemberState>,
+    /// Since when the pair has been good.
+    pub good_since_us: Option<u64>,
+    /// Since when the observer has run without a pause.
+    pub observer_runs_since_us: Option<u64>,
+    /// Since when the observed member has been dead.
+    pub dead_since_us: Option<u64>,
+}
+
+/// The past intervals in which a member had to judge nobody, because no datagram had reached it (rule F3).
+/// An isolation counts only after its end, because an isolated node must show unconnected members as down.
+#[derive(Default, Debug)]
+pub struct Isolations {
+    heard_us: u64,
+    pub(crate) intervals_us: Vec<(u64, u64)>,
+}
+
+impl Isolations {
+    pub fn note_datagram(&mut self, now_us: u64) {
+        let from_us = self.heard_us + ISOLATED_AFTER_US;
+        if from_us < now_us {
+            self.intervals_us.push((from_us, now_us));
+        }
+        self.heard_us = now_us;
     }
 }

@@ -36,7 +36,7 @@ enum Remedy {
     TakeOver,
 }
 
-pub(super) struct Recovery {
+pub(crate) struct Recovery {
     remedy: Remedy,
     lost: Vec<NodeId>,
     /// Each lost disk that served, and its successor.

@@ -8,8 +8,8 @@ use holdfast_core::types::old_copy::OldRecordsCursor;
 use holdfast_store::MemoryStore;
 
 use super::World;
-use crate::checkers::budget::MachineSet;
 use crate::coverage::Situation;
+use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
 use crate::truth::DurableCopies;
 

@@ -19,11 +19,11 @@ use holdfast_store::MemoryStore;
 use holdfast_store::memory::MemoryPiece;
 
 use super::{Process, World};
-use crate::checkers::Promise;
-use crate::checkers::layouts::n_of_any;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
+use crate::promise::Promise;
 use crate::trace_text;
+use crate::truth::n_of_any;
 
 /// Rows and chunks that rot at a time.
 const AT_ONCE: u64 = 4;
@@ -142,7 +142,7 @@ impl World {
     }
 
     /// Checks the unreadable records that a member has replaced in a step. It need not wait for a removed member.
-    pub(super) fn check_replaced_rows(&mut self, monitor: &mut Monitor, member: usize) {
+    pub(crate) fn check_replaced_rows(&mut self, monitor: &mut Monitor, member: usize) {
         for row in std::mem::take(&mut self.members[member].disk.replaced_rows) {
             if let Process::Up(node) = &self.members[member].process
                 && let Some((place, _)) = Place::parse(&row)

@@ -176,7 +176,7 @@ impl World {
     }
 
     /// Counts a chunk that has just been acknowledged with these pieces, if a witness serves.
-    pub(super) fn note_chunk_beside_witness(&self, monitor: &mut Monitor, held: &[HeldPiece]) {
+    pub(crate) fn note_chunk_beside_witness(&self, monitor: &mut Monitor, held: &[HeldPiece]) {
         if let Some(witness) = self.layout.old_witness() {
             let is_on_witness = held.iter().any(|(machine, _)| self.ids[*machine] == witness);
             monitor.coverage.note(Situation::ChunksBesideWitness);

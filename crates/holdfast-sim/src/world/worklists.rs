@@ -1,19 +1,13 @@
-//! Checks that the hints of chunks and the rows of strays stay until their work is done (rules H3, E6).
-//!
-//! Comparisons and sweeps make up for a row that goes too early, so the end of a run seldom shows the mistake. These
-//! checks therefore judge each removal of a row, by the writes that the disks have begun and completed.
+//! Logs how nodes change the hints of chunks and the rows of strays, and delays or fails the writes that belong to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::bodies::placement::Placement;
-use holdfast_core::types::erasure::Piece;
 use holdfast_core::types::ids::{ChunkId, NodeId, PartId, Partition};
 use holdfast_core::types::storage::{ChunkHeader, ChunkToken, Space, Storage};
 use holdfast_store::MemoryStore;
 
 use super::disk::{names_chunk, settled_homes};
-use super::{Event, Process, World};
-use crate::checkers::{Promise, layouts};
+use super::{Event, World};
 use crate::monitor::Monitor;
 use crate::plan::FaultKind;
 use crate::trace_text;
@@ -25,10 +19,10 @@ const STALL_US: (u64, u64) = (500_000, 3_000_000);
 /// In a seed with failing chunk operations, so many of a thousand writes fail that a stand-in owes.
 const FAILURES_PER_MILLE: u64 = 300;
 
-type Chunk = (Partition, ChunkId);
+pub(crate) type Chunk = (Partition, ChunkId);
 
 #[derive(Debug)]
-struct PendingWrite {
+pub(crate) struct PendingWrite {
     header: ChunkHeader,
     /// The worklist to which the node added the chunk just before this write.
     listed_in: Option<Space>,
@@ -37,22 +31,22 @@ struct PendingWrite {
 
 /// The changes of a machine's worklists, and the writes of pieces that belong to them.
 #[derive(Debug, Default)]
-pub(super) struct WorklistLog {
+pub(crate) struct WorklistLog {
     /// The row that the present step has just added, until the write of its piece begins.
-    listed: Option<(Space, Chunk)>,
+    pub(crate) listed: Option<(Space, Chunk)>,
     /// The chunks whose hints the present step has changed, each with the homes that it has struck off.
-    changed_hints: Vec<(Chunk, Vec<NodeId>)>,
+    pub(crate) changed_hints: Vec<(Chunk, Vec<NodeId>)>,
     /// The chunks that the present step has removed from the worklist of strays.
-    delisted: Vec<Chunk>,
-    pending: BTreeMap<ChunkToken, PendingWrite>,
+    pub(crate) delisted: Vec<Chunk>,
+    pub(crate) pending: BTreeMap<ChunkToken, PendingWrite>,
     /// The chunks of which any disk of this machine has completed a write.
-    written: BTreeSet<ChunkId>,
+    pub(crate) written: BTreeSet<ChunkId>,
     /// Until when a write has stalled, or when one last failed, without a fault of the whole disk.
-    pub(super) disturbed_until_us: u64,
+    pub(crate) disturbed_until_us: u64,
 }
 
 /// The partition with which the key of a hint or a stray begins.
-pub(super) fn partition_of_row(key: &[u8]) -> Partition {
+pub(crate) fn partition_of_row(key: &[u8]) -> Partition {
     Partition(key.first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes)))
 }
 
@@ -104,55 +98,13 @@ impl WorklistLog {
     }
 
     /// The header of a pending write for which the chunk was added to this worklist.
-    fn awaited_write(&self, space: Space, id: ChunkId) -> Option<&ChunkHeader> {
+    pub(crate) fn awaited_write(&self, space: Space, id: ChunkId) -> Option<&ChunkHeader> {
         let listed = self.pending.values().filter(|write| write.listed_in == Some(space));
         listed.map(|write| &write.header).find(|header| header.id == id)
     }
 }
 
 impl World {
-    /// Checks the rows that a member has removed from its worklists in a step.
-    pub(super) fn check_worklists(&mut self, monitor: &mut Monitor, member: usize) {
-        let of = &mut self.members[member];
-        let (is_up, log) = (of.is_up(), &mut of.disk.worklists);
-        log.listed = None;
-        if !is_up {
-            // The end of a process takes its pending writes along.
-            log.pending.clear();
-        }
-        for (_, id) in std::mem::take(&mut log.delisted) {
-            let found = log.awaited_write(Space::Strays, id).map(|_| {
-                let chunk = trace_text::chunk(id);
-                format!("n{member} removes {chunk} from its worklist while the stray is being written")
-            });
-            monitor.report(self.now_us, Promise::StraysListed, found);
-        }
-        for (chunk, struck) in std::mem::take(&mut log.changed_hints) {
-            self.rules.gates.note_hint(self.now_us, member, chunk.0);
-            let found = struck
-                .iter()
-                .find_map(|home| self.check_struck_off(member, chunk, *home));
-            monitor.report(self.now_us, Promise::HintsKept, found);
-        }
-    }
-
-    /// A stand-in that has a sound copy, or is writing one, owes it to a present home until that has stored the chunk.
-    fn check_struck_off(&self, member: usize, chunk: Chunk, home: NodeId) -> Option<String> {
-        let (of, (partition, id), number) = (&self.members[member], chunk, self.number_of(home)?);
-        let Process::Up(node) = &of.process else { return None };
-        let header = match of.disk.stored(chunk).filter(|stored| stored.holds(Piece::Copy)) {
-            Some(stored) => of.disk.store.has_chunk(partition, id).then_some(stored.header)?,
-            None => of.disk.worklists.awaited_write(Space::ChunkHints, id)?.clone(),
-        };
-        let copies = layouts::n_of_any(&node.registry(), header.owner.bucket)?;
-        let disk = &self.members[number].disk;
-        let has_stored = disk.worklists.written.contains(&id) || disk.has_had_chunk(chunk);
-        (Placement::of_chunk(node.layout(), id, copies).is_home(home) && !has_stored).then(|| {
-            let chunk = trace_text::chunk(id);
-            format!("n{member} strikes n{number} off the hint of {chunk}, but that home has never stored it")
-        })
-    }
-
     /// Whether a home's write of a hinted chunk fails. Few handoffs would meet a failing disk by chance.
     pub(super) fn fails_handoff(&mut self, monitor: &Monitor, member: usize, token: ChunkToken) -> bool {
         let may_fail = self.plan.has(FaultKind::ChunkErrors) && !self.healed && !monitor.has_real_jobs;

@@ -1,0 +1,7 @@
+//! The checkers of chunks, their pieces, and uploads.
+
+pub mod pieces;
+pub mod survival;
+pub mod uploads;
+pub mod witness;
+pub mod worklists;

@@ -1,0 +1,60 @@
+//! Checks that the hints of chunks and the rows of strays stay until their work is done (rules H3, E6).
+//!
+//! Comparisons and sweeps make up for a row that goes too early, so the end of a run seldom shows the mistake. These
+//! checks therefore judge each removal of a row, by the writes that the disks have begun and completed.
+
+use holdfast_core::bodies::placement::Placement;
+use holdfast_core::types::erasure::Piece;
+use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::storage::Space;
+
+use crate::monitor::Monitor;
+use crate::promise::Promise;
+use crate::trace_text;
+use crate::truth::n_of_any;
+use crate::world::worklists::Chunk;
+use crate::world::{Process, World};
+
+impl World {
+    /// Checks the rows that a member has removed from its worklists in a step.
+    pub(crate) fn check_worklists(&mut self, monitor: &mut Monitor, member: usize) {
+        let of = &mut self.members[member];
+        let (is_up, log) = (of.is_up(), &mut of.disk.worklists);
+        log.listed = None;
+        if !is_up {
+            // The end of a process takes its pending writes along.
+            log.pending.clear();
+        }
+        for (_, id) in std::mem::take(&mut log.delisted) {
+            let found = log.awaited_write(Space::Strays, id).map(|_| {
+                let chunk = trace_text::chunk(id);
+                format!("n{member} removes {chunk} from its worklist while the stray is being written")
+            });
+            monitor.report(self.now_us, Promise::StraysListed, found);
+        }
+        for (chunk, struck) in std::mem::take(&mut log.changed_hints) {
+            self.rules.gates.note_hint(self.now_us, member, chunk.0);
+            let found = struck
+                .iter()
+                .find_map(|home| self.check_struck_off(member, chunk, *home));
+            monitor.report(self.now_us, Promise::HintsKept, found);
+        }
+    }
+
+    /// A stand-in that has a sound copy, or is writing one, owes it to a present home until that has stored the chunk.
+    fn check_struck_off(&self, member: usize, chunk: Chunk, home: NodeId) -> Option<String> {
+        let (of, (partition, id), number) = (&self.members[member], chunk, self.number_of(home)?);
+        let Process::Up(node) = &of.process else { return None };
+        let header = match of.disk.stored(chunk).filter(|stored| stored.holds(Piece::Copy)) {
+            Some(stored) => of.disk.store.has_chunk(partition, id).then_some(stored.header)?,
+            None => of.disk.worklists.awaited_write(Space::ChunkHints, id)?.clone(),
+        };
+        let copies = n_of_any(&node.registry(), header.owner.bucket)?;
+        let disk = &self.members[number].disk;
+        let has_stored = disk.worklists.written.contains(&id) || disk.has_had_chunk(chunk);
+        (Placement::of_chunk(node.layout(), id, copies).is_home(home) && !has_stored).then(|| {
+            let chunk = trace_text::chunk(id);
+            format!("n{member} strikes n{number} off the hint of {chunk}, but that home has never stored it")
+        })
+    }
+}

@@ -1,0 +1,6 @@
+//! The checkers of garbage collection.
+
+pub mod forgotten;
+pub mod gates;
+pub mod names;
+pub mod removals;

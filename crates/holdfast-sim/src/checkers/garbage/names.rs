@@ -1,0 +1,80 @@
+//! *A member tells a collector of every part that its disk names* (rule D10).
+//!
+//! An omission destroys data only if all homes make it, so this checker compares each answer with the disk. The answer
+//! is computed between the arrival of the question and a later sync, so only rows that were there at both ends count.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_core::types::content::Manifest;
+use holdfast_core::types::ids::PartId;
+use holdfast_core::types::storage::{Space, Storage};
+use holdfast_core::wire::format::rows::{decode, decode_manifest, decode_part, decode_upload};
+use holdfast_core::wire::message::OpId;
+use holdfast_core::wire::request::UploadState;
+use holdfast_core::wire::round_message::Proposal;
+use holdfast_store::MemoryStore;
+
+use crate::checkers::garbage::forgotten::upload_key_of;
+
+/// A part, with the space and the key of a row that names it.
+type Name = (PartId, Space, Vec<u8>);
+
+/// What each disk named when a question first reached it, by member, collector and operation.
+#[derive(Default, Debug)]
+pub struct Questions(BTreeMap<(usize, usize, OpId), BTreeSet<Name>>);
+
+impl Questions {
+    pub fn note(&mut self, question: (usize, usize, OpId), disk: &MemoryStore, asked: &BTreeSet<PartId>) {
+        self.0.entry(question).or_insert_with(|| names(disk, asked));
+    }
+
+    #[must_use]
+    pub fn check_answer(&self, question: (usize, usize, OpId), disk: &MemoryStore, named: &[PartId]) -> Option<String> {
+        let before = self.0.get(&question)?;
+        let omitted = before
+            .iter()
+            .map(|(part, ..)| *part)
+            .filter(|part| !named.contains(part));
+        let now = names(disk, &omitted.collect());
+        let (part, space, _) = before.intersection(&now).next()?;
+        Some(format!(
+            "n{} denies that it names {part:?}, but a row of {space:?} does",
+            question.0
+        ))
+    }
+}
+
+/// Whether a sibling, an upload that may be open, or an unfinished proposal on this disk names the part.
+#[must_use]
+pub fn is_named(disk: &MemoryStore, part: PartId) -> bool {
+    !names(disk, &BTreeSet::from([part])).is_empty()
+}
+
+/// Where siblings, uploads and unfinished proposals name these parts. An upload that the disk lacks may be open
+/// elsewhere.
+fn names(disk: &MemoryStore, parts: &BTreeSet<PartId>) -> BTreeSet<Name> {
+    let of_manifest = |row: &[u8]| decode_manifest(row).map_or(Vec::new(), |Manifest { parts }| parts);
+    let is_closed = |key: &[u8]| {
+        let row = disk.get(Space::Uploads, upload_key_of(key)).ok().flatten();
+        row.is_some_and(|row| decode_upload(row).is_ok_and(|row| row.info.state != UploadState::Open))
+    };
+    let mut names = BTreeSet::new();
+    for space in [Space::Bodies, Space::Parts, Space::Proposals] {
+        for (key, row) in disk.rows(space).take_while(|_| !parts.is_empty()) {
+            let named = match space {
+                Space::Bodies => Vec::from_iter(of_manifest(row).iter().map(|part| part.id)),
+                Space::Parts if is_closed(key) => Vec::new(),
+                Space::Parts => Vec::from_iter(decode_part(row).map(|row| row.part.part)),
+                _ => {
+                    let proposal: Proposal = decode("proposal", row).unwrap_or_default();
+                    let copies = proposal.versions.iter().chain([&proposal.copy]);
+                    let bodies = copies.flat_map(|copy| &copy.bodies);
+                    Vec::from_iter(bodies.flat_map(|(_, body)| of_manifest(body)).map(|part| part.id))
+                }
+            };
+            let asked = named.into_iter().filter(|part| parts.contains(part));
+            names.extend(asked.map(|part| (part, space, key.to_vec())));
+        }
+    }
+    names
+}

@@ -1,0 +1,211 @@
+//! *A comparison counts only if it has brought over what differed before it began* (rules A1, S2).
+//!
+//! A comparison that counts too early loses a write only if no other home has it. So the world notes from the two disks
+//! what differs when a member begins to compare, and looks again when the member takes the peer for caught up, or ends
+//! its refill from that peer. Later writes are not judged, nor are disks with damage, which repair themselves.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::layout::LayoutStamp;
+use holdfast_core::types::ids::Dot;
+use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::place::Place;
+use holdfast_core::types::record::Record;
+use holdfast_core::types::storage::{Space, Storage};
+use holdfast_core::wire::format::record::decode_row;
+use holdfast_core::wire::message::{ComparisonSubject, Message};
+use holdfast_core::wire::round_message::RoundRequest;
+
+use crate::coverage::Situation;
+use crate::monitor::Monitor;
+use crate::observation::RowChange;
+use crate::promise::Promise;
+use crate::world::{Process, World};
+
+/// What the comparisons of a member with a peer are for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Goal {
+    CatchUp,
+    Refill,
+}
+
+/// A sibling or an upload that the member `holder` has, and that `lacker` has not seen.
+#[derive(Debug)]
+struct Difference {
+    space: Space,
+    key: Vec<u8>,
+    /// `None` for an upload.
+    dot: Option<Dot>,
+    holder: usize,
+    lacker: usize,
+}
+
+#[derive(Default)]
+pub(crate) struct Differences {
+    /// By member, goal and peer: what differed before their first comparison, and in which layout.
+    open: BTreeMap<(usize, Goal, usize), (LayoutStamp, Vec<Difference>)>,
+}
+
+impl Differences {
+    /// A member's new process begins anew. Its peers may still count earlier comparisons, so they are not judged.
+    pub(crate) fn note_start(&mut self, member: usize) {
+        self.open.retain(|(of, ..), _| *of != member);
+        let of_peers = self.open.iter_mut().filter(|((.., peer), _)| *peer == member);
+        of_peers.for_each(|(_, (_, rows))| rows.clear());
+    }
+
+    /// A row that is being erased may be missing on any disk.
+    pub(crate) fn note_row(&mut self, change: &RowChange) {
+        for (_, rows) in self.open.values_mut().filter(|_| change.after.is_none()) {
+            rows.retain(|row| row.space != change.space || row.key != change.key);
+        }
+    }
+}
+
+impl World {
+    fn record_on(&self, member: usize, key: &[u8]) -> Option<Record> {
+        let row = self.members[member].disk.store.get(Space::Rows, key).ok()??;
+        decode_row(row).ok().map(|(_, record)| record)
+    }
+
+    /// Whether a difference exists now, in a row that the two members compare. A refilling member may lack the bucket.
+    fn differs(&self, (member, goal, peer): (usize, Goal, usize), row: &Difference) -> bool {
+        let is_unseen = row.dot.map_or_else(
+            || {
+                let has = |of: usize| self.members[of].disk.store.get(row.space, &row.key) != Ok(None);
+                has(row.holder) && !has(row.lacker)
+            },
+            |dot| {
+                (self.record_on(row.holder, &row.key)).is_some_and(|record| record.find(dot).is_some())
+                    && (self.record_on(row.lacker, &row.key)).is_none_or(|record| !record.context().covers(dot))
+            },
+        );
+        let is_shared = || {
+            let (place, _) = Place::parse(&row.key)?;
+            let copies_at = |of| {
+                Some(
+                    self.node_of(of)?
+                        .registry()
+                        .bucket_by_id(place.bucket)?
+                        .settings
+                        .copies(),
+                )
+            };
+            let copies = copies_at(peer).filter(|copies| goal == Goal::Refill || copies_at(member) == Some(*copies))?;
+            let homes = self.node_of(member)?.layout().old_homes(place.partition, copies);
+            Some(
+                homes
+                    .filter(|home| [self.ids[member], self.ids[peer]].contains(home))
+                    .count()
+                    == 2,
+            )
+        };
+        let is_intact = |of: usize| {
+            let disk = &self.members[of].disk;
+            disk.rotted.is_empty() && !disk.store.has_damaged_table
+        };
+        is_unseen && is_intact(member) && is_intact(peer) && is_shared() == Some(true)
+    }
+
+    /// Everything in a space of the holder's disk, as a possible difference.
+    fn held_by(&self, holder: usize, lacker: usize, space: Space) -> impl Iterator<Item = Difference> {
+        self.members[holder].disk.store.rows(space).flat_map(move |(key, row)| {
+            let dots = match space {
+                Space::Rows => decode_row(row).map_or(Vec::new(), |(_, record)| {
+                    record.siblings().iter().map(|sibling| Some(sibling.dot)).collect()
+                }),
+                _ => vec![None],
+            };
+            dots.into_iter().map(move |dot| Difference {
+                space,
+                key: key.to_vec(),
+                dot,
+                holder,
+                lacker,
+            })
+        })
+    }
+
+    fn note_differences(&mut self, pair: (usize, Goal, usize), stamp: LayoutStamp) {
+        let ((member, goal, peer), known) = (pair, &self.rules.differences);
+        // A refill begins anew in each layout, but a comparison that has ended still counts for catching up.
+        if (known.open.get(&pair)).is_some_and(|(of, _)| *of == stamp || goal == Goal::CatchUp) {
+            return;
+        }
+        let further = match goal {
+            Goal::CatchUp => self.held_by(member, peer, Space::Rows),
+            Goal::Refill => self.held_by(peer, member, Space::Uploads),
+        };
+        let rows = self.held_by(peer, member, Space::Rows).chain(further);
+        let rows = Vec::from_iter(rows.filter(|row| self.differs(pair, row)));
+        self.rules.differences.open.insert(pair, (stamp, rows));
+    }
+
+    fn check_differences(&self, monitor: &mut Monitor, pair: (usize, Goal, usize), promise: Promise) {
+        let ((member, _, peer), open) = (pair, self.rules.differences.open.get(&pair));
+        let stamp = self.node_of(member).map(|node| node.layout().stamp());
+        let Some((_, rows)) = open.filter(|(of, rows)| Some(*of) == stamp && !rows.is_empty()) else {
+            return;
+        };
+        monitor.coverage.note(Situation::DifferencesJudged);
+        let found = rows.iter().find(|row| self.differs(pair, row)).map(|row| {
+            let place = Place::parse(&row.key).map(|(place, _)| place.key);
+            format!("n{member} counts its comparison with n{peer}, but {place:?} still differs: {row:?}")
+        });
+        monitor.report(self.now_us, promise, found);
+    }
+
+    /// Follows a member's comparisons and repairs by a message that it sends.
+    pub(crate) fn watch_comparisons(&mut self, monitor: &mut Monitor, from: usize, to: usize, message: &Message) {
+        let Some(node) = self.node_of(from).filter(|_| !monitor.has_real_jobs) else {
+            return;
+        };
+        let (stamp, is_filling) = (node.layout().stamp(), node.trust() == Trust::Filling);
+        match message {
+            Message::Compare {
+                what: ComparisonSubject::Rows(Space::Rows),
+                from: first,
+                ..
+            } if first.is_empty() => {
+                if node.not_caught_up().contains(&self.ids[to]) {
+                    self.note_differences((from, Goal::CatchUp, to), stamp);
+                }
+                if is_filling {
+                    self.note_differences((from, Goal::Refill, to), stamp);
+                }
+            }
+            // A refill asks for all acceptor states once it has the peer's rows. In a joint layout, a fill does so too.
+            Message::Round { ask, .. }
+                if is_filling
+                    && !node.layout().is_joint()
+                    && matches!(&**ask, RoundRequest::Copy(cursor) if cursor.only.is_none()) =>
+            {
+                self.check_differences(monitor, (from, Goal::Refill, to), Promise::RefillComplete);
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks the peers that a member has come to take for caught up in a step.
+    pub(crate) fn check_caught_up(&mut self, monitor: &mut Monitor, member: usize) {
+        let awaited = (self.rules.differences.open).range((member, Goal::CatchUp, 0)..(member, Goal::Refill, 0));
+        let awaited = Vec::from_iter(awaited.map(|(pair, _)| *pair));
+        let Some(node) = self.node_of(member).filter(|_| !awaited.is_empty()) else {
+            return;
+        };
+        let behind = node.not_caught_up();
+        for pair in awaited
+            .into_iter()
+            .filter(|(.., peer)| !behind.contains(&self.ids[*peer]))
+            .collect::<Vec<_>>()
+        {
+            self.check_differences(monitor, pair, Promise::CaughtUpEqual);
+            self.rules.differences.open.remove(&pair);
+        }
+        // A peer that returns is compared anew.
+        if let Process::Up(node) = &self.members[member].process {
+            let is_kept = |of, goal, peer: usize| of != member || goal == Goal::Refill || node.is_up(self.ids[peer]);
+            (self.rules.differences.open).retain(|(of, goal, peer), _| is_kept(*of, *goal, *peer));
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! The checkers of the Paxos rounds that decide conditional writes.
+
+pub mod chosen;
+pub mod judged;
+pub mod linearizable;
+pub mod registers;
+pub mod votes;

@@ -1,0 +1,3 @@
+//! The checkers of versions and locks.
+
+pub mod history;
