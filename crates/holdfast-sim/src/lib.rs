@@ -35,7 +35,6 @@ pub mod checkers;
 // Layer: what drives and inspects a world.
 pub mod chord;
 mod clients;
-mod converged;
 mod read_back;
 mod rounds;
 pub mod seed;

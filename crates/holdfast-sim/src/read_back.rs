@@ -9,11 +9,9 @@ use holdfast_core::types::paxos::ROUND_ACTOR;
 use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{Answer, GetOutcome, ReadChunk, Request};
 
+use crate::checkers::records::bodies;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
-use crate::promise::Promise;
-use crate::trace_text;
-use crate::truth::chunks::bytes_of;
 use crate::world::World;
 
 /// The read of a body that has one chunk.
@@ -58,9 +56,8 @@ impl ReadBack {
 
     pub(crate) fn check(&self, answer: &Answer, world: &World, monitor: &mut Monitor) {
         let id = self.read.id;
-        if *answer != Answer::ChunkRead(bytes_of(id.part.0, 0, self.read.length as usize)) {
-            let what = format!("a read of {} returned wrong bytes", trace_text::chunk(id));
-            return monitor.violated(world.now_us, Promise::BytesMatch, what);
+        if !bodies::check_chunk_read(monitor, world.now_us, &self.read, answer) {
+            return;
         }
         monitor.coverage.note(Situation::ChunkedBodiesRead);
         let copy = monitor.chunks.by_id.get(&id).map(|chunk| chunk.piece_id(Piece::Copy));

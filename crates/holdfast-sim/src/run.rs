@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use holdfast_core::node::EndCause;
 
+use crate::checkers::converged::has_uneven_tombstone;
 use crate::checkers::members::membership::DEAD_WITHIN_US;
-use crate::converged::has_uneven_tombstone;
 use crate::coverage::{Coverage, Situation};
 use crate::factors::Feature;
 use crate::monitor::Monitor;
@@ -352,8 +352,7 @@ impl Run {
         self.world.await_scrubs(false);
         let gate_us = AT_THE_GATE_US * u64::from(self.plan.has(FaultKind::ClockJump) && !self.plan.forgets());
         self.until_silent("become silent again", CONVERGING_US_MAX + gate_us);
-        let found = self.world.rotten();
-        self.monitor.report(self.world.now_us, Promise::RotRepaired, found);
+        self.world.check_rot_repaired(&mut self.monitor);
     }
 
     /// A repair that has failed is retried at a later comparison. The world wakes no idle node for those unless it is told to.
@@ -393,8 +392,7 @@ impl Run {
         let ends_us = self.world.now_us + FORGETTING_US;
         self.until("collect garbage", FORGETTING_US + 1, |run| run.world.now_us >= ends_us);
         self.world.await_scrubs(false);
-        let found = self.world.dead_chunk(&mut self.monitor);
-        self.monitor.report(self.world.now_us, Promise::GarbageRemoved, found);
+        self.world.check_garbage_removed(&mut self.monitor);
     }
 
     /// A member goes away for long and returns. The inspections check that the others notice.

@@ -4,11 +4,10 @@ use std::ops::Range;
 
 use holdfast_core::types::planted::Planted;
 
+use crate::checkers::converged;
 use crate::clients::Clients;
-use crate::converged;
 use crate::monitor::Monitor;
 use crate::plan::{ClientKind, SeedPlan};
-use crate::promise::Promise;
 use crate::rounds::RacingClients;
 use crate::truth::chosen::ChosenSiblings;
 use crate::truth::versions::VersionsTruth;
@@ -62,13 +61,7 @@ impl Workloads {
     pub(crate) fn check_disks(&self, world: &mut World, monitor: &mut Monitor) {
         for (_, clients) in &self.0 {
             let held = clients.check_disks(world, monitor);
-            for (bucket, counted) in clients.counts() {
-                let held = held.get(bucket).copied().unwrap_or_default();
-                if *counted != held {
-                    let what = format!("bucket {bucket} is counted as {counted:?}, but holds {held:?}");
-                    monitor.violated(world.now_us, Promise::Converged, what);
-                }
-            }
+            converged::check_counted(world, monitor, clients.counts(), &held);
         }
         converged::check_members(world, monitor);
     }

@@ -6,6 +6,7 @@
 
 pub mod budget;
 pub mod chunks;
+pub mod converged;
 pub mod evidence;
 pub mod garbage;
 pub mod layouts;

@@ -2,6 +2,7 @@
 
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::message::Envelope;
+use holdfast_core::wire::request::Answer;
 
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
@@ -32,4 +33,9 @@ impl World {
             format!("n{member} cannot start: {error:?}"),
         );
     }
+}
+
+/// A request has failed, or got no answer, although all faults have ended.
+pub(crate) fn report_failed_probe(monitor: &mut Monitor, now_us: u64, request: &str, answer: Option<&Answer>) {
+    monitor.violated(now_us, Promise::Responsive, format!("{request} got {answer:?}"));
 }

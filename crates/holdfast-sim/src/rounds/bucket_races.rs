@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::node::count_orphans;
 use holdfast_core::registry::{RegistryEntry, bucket_id, bucket_row_key, system_settings};
 use holdfast_core::types::bucket::{
     Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
@@ -15,14 +14,14 @@ use holdfast_core::wire::registry_change::{BucketDeletion, RegistryRow};
 use holdfast_core::wire::request::{Answer, Request};
 
 use crate::checkers::rounds::linearizable::Expectation;
+use crate::checkers::rounds::races;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
-use crate::promise::Promise;
 use crate::read_back::note_deleted_bucket;
 use crate::rng::Rng;
 use crate::rounds::clients::Purpose;
 use crate::rounds::key_races::{get, write};
-use crate::world::{Process, World};
+use crate::world::World;
 
 const NAME: &str = "raced";
 
@@ -144,12 +143,7 @@ impl BucketRaces {
         match (task, answer) {
             (BucketTask::Look, Answer::Got(got)) => return self.looked(&RegistryRow::decode(&got).ok()?),
             (BucketTask::Create(bucket), Answer::Put(_)) => {
-                let is_first = self.created.insert(bucket.settings.id);
-                monitor.report(
-                    now_us,
-                    Promise::BucketsKept,
-                    (!is_first).then(|| format!("two clients have created {bucket:?}")),
-                );
+                races::check_creation(monitor, now_us, &mut self.created, &bucket);
                 self.seen = Some(bucket);
             }
             (BucketTask::Put(number), Answer::Put(_)) => {
@@ -212,18 +206,17 @@ impl BucketRaces {
         ))
     }
 
-    pub(super) fn check(&self, world: &World) -> Option<String> {
-        let has_orphans = |id| {
-            world.members.iter().any(|of| matches!(&of.process, Process::Up(node) if count_orphans(&node.registry(), &of.disk).is_ok_and(|orphans| orphans.contains_key(id))))
-        };
-        let mut kept = self
-            .objects
-            .iter()
-            .filter(|(_, object)| object.is_acked && !object.is_doomed);
-        kept.find_map(|(number, RacedObject { bucket, .. })| {
-            let was_closed_by_all = *self.deleted.get(bucket)?;
-            (was_closed_by_all || !has_orphans(bucket))
-                .then(|| format!("object {number} was acknowledged, and its bucket {bucket} is deleted"))
-        })
+    pub(super) fn check(&self, world: &World, monitor: &mut Monitor) {
+        for (bucket, was_closed_by_all) in &self.deleted {
+            let mut objects = self.objects.iter();
+            let kept = objects.find(|(_, object)| object.bucket == *bucket && object.is_acked && !object.is_doomed);
+            races::check_deleted_bucket(
+                world,
+                monitor,
+                *bucket,
+                kept.map(|(number, _)| *number),
+                *was_closed_by_all,
+            );
+        }
     }
 }

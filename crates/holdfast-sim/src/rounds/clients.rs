@@ -7,22 +7,21 @@ use std::ops::Range;
 use holdfast_core::types::content::BodyForm;
 use holdfast_core::types::ids::{BucketId, RequestId};
 use holdfast_core::types::place::Place;
-use holdfast_core::types::storage::Space;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, Put, Request, StateChange, WriteFault};
 
+use crate::checkers::converged;
 use crate::clients::Clients;
 use crate::coverage::Situation;
 use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
-use crate::promise::Promise;
 use crate::read_back::ReadBack;
 use crate::rng::{Rng, Stream};
 use crate::rounds::bucket_races::{BucketRaces, BucketTask};
 use crate::rounds::key_races::{KeyRaces, KeyTask, manifest_of, move_into_chunk};
+use crate::trace_text;
 use crate::world::{ClientEvent, ClientIx, Disconnect, Process, World};
-use crate::{converged, trace_text};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -349,16 +348,10 @@ impl Clients for RacingClients {
     }
 
     fn check_disks(&self, world: &mut World, monitor: &mut Monitor) -> BTreeMap<BucketId, ObjectCount> {
-        monitor.report(world.now_us, Promise::Linearizable, self.keys.check());
-        monitor.report(world.now_us, Promise::BucketsKept, self.buckets.check(world));
-        for (member, of) in world.members.iter().enumerate() {
-            if of.disk.store.rows(Space::Proposals).next().is_some() {
-                monitor.violated(
-                    world.now_us,
-                    Promise::Converged,
-                    format!("n{member} has an unfinished round"),
-                );
-            }
+        self.keys.check(monitor, world.now_us);
+        self.buckets.check(world, monitor);
+        converged::check_rounds_finished(world, monitor);
+        for of in &world.members {
             if let Process::Up(node) = &of.process {
                 monitor.coverage.add(Situation::RoundsOutbid, node.rounds().outbid);
             }

@@ -7,12 +7,12 @@ use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId};
 use holdfast_core::types::record::Record;
-use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{
     Answer, Get, List, Listed, PageEntry, Put, PutValue, Request, WantedBodies, WriteChunk, WriteError, WriteFault,
 };
 
-use crate::checkers::rounds::linearizable::{self, CallResult, Expectation, KeyCall, KeyValue};
+use crate::checkers::rounds::linearizable::{CallResult, Expectation, KeyCall, KeyValue};
+use crate::checkers::rounds::races;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
@@ -264,21 +264,15 @@ impl KeyRaces {
             ) => note(&mut self.keys[at], CallResult::Refused(expected, *why)),
             (&KeyTask::Get(at), Answer::Got(got)) => {
                 let key = &mut self.keys[at];
-                let has_body = got.record.visible().is_none_or(|sibling| {
-                    let manifest = value_of(&got.record).map(|value| manifest_of(&key.settings, value));
-                    let is_right = |row: &Bytes| *row == sibling.content.etag || decode_manifest(row).ok() == manifest;
-                    got.bodies.iter().any(|(dot, row)| *dot == sibling.dot && is_right(row))
-                });
-                monitor.report(
-                    ended_us,
-                    Promise::BytesMatch,
-                    (!has_body).then(|| format!("a wrong body in {got:?}")),
-                );
+                let manifest = value_of(&got.record).map(|value| manifest_of(&key.settings, value));
+                races::check_body(monitor, ended_us, got, manifest.as_ref());
                 if key.settings.strict {
                     monitor.coverage.note(Situation::StrictReads);
                     note(key, CallResult::Read(value_of(&got.record)));
                 } else if got.stand_ins.is_empty() {
                     note(key, CallResult::ReadPlainly(value_of(&got.record)));
+                } else {
+                    monitor.decline(Promise::Linearizable, "stand-ins answered a get");
                 }
             }
             (KeyTask::List, Answer::Page(page)) => {
@@ -290,16 +284,13 @@ impl KeyRaces {
                     note(raced, CallResult::Read(listed));
                 }
             }
-            _ => monitor.violated(
-                ended_us,
-                Promise::HonestAnswers,
-                format!("an answer of the wrong kind: {answer:?}"),
-            ),
+            _ => races::report_wrong_kind(monitor, ended_us, answer),
         }
     }
 
-    pub(super) fn check(&self) -> Option<String> {
-        let mut keys = self.keys.iter().filter(|key| key.name != MIXED);
-        keys.find_map(|key| linearizable::check(&key.history).map(|found| format!("{:?}: {found}", key.name)))
+    pub(super) fn check(&self, monitor: &mut Monitor, now_us: u64) {
+        for key in self.keys.iter().filter(|key| key.name != MIXED) {
+            races::check_history(monitor, now_us, key.name, &key.history);
+        }
     }
 }

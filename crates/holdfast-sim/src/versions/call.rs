@@ -8,9 +8,9 @@ use holdfast_core::types::ids::{ObjectKey, RequestId, VersionId};
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::registry_change::BucketDeletion;
-use holdfast_core::wire::request::{PageEntry, PutValue, Request, UploadStep};
+use holdfast_core::wire::request::{PutValue, Request, UploadStep};
 
-use crate::checkers::versions::history::Verdict;
+use crate::checkers::versions::reads::Listing;
 use crate::monitor::Monitor;
 use crate::read_back::ReadBack;
 use crate::truth::WrittenObject;
@@ -39,15 +39,6 @@ pub(super) enum AfterLook {
     ChangeVersioning,
     /// Sends a write again that was refused for its settings (rule V4).
     Commit(Box<Call>),
-}
-
-/// The pages of a listing so far.
-#[derive(Default)]
-pub(super) struct Listing {
-    pub(super) begun_us: Option<u64>,
-    pub(super) entries: Vec<PageEntry>,
-    pub(super) pages: usize,
-    pub(super) by_stand_ins: bool,
 }
 
 pub(super) struct Call {
@@ -232,11 +223,4 @@ fn action_of(settings: &BucketSettings, value: &PutValue) -> (Action, Option<Ver
 
 pub(super) fn truth(monitor: &mut Monitor) -> &mut VersionsTruth {
     monitor.versions.get_or_insert_default()
-}
-
-/// Reports what a checker found about a key.
-pub(super) fn report(monitor: &mut Monitor, now_us: u64, (bucket, key): (&str, &str), verdict: Verdict) {
-    if let Err((promise, what)) = verdict {
-        monitor.violated(now_us, promise, format!("{key:?} in {bucket}: {what}"));
-    }
 }

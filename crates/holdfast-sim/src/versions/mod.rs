@@ -7,21 +7,24 @@
 mod buckets;
 mod call;
 mod closings;
-mod disks;
 mod reads;
 mod writes;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use buckets::Buckets;
+use buckets::{Buckets, KEYS};
 use call::{AfterLook, Call, Task};
-use closings::{Closings, rival_abort};
+use closings::rival_abort;
 use holdfast_core::types::ids::{BucketId, RequestId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, Request, StateChange, WriteFault};
 
+use crate::checkers::chunks::uploads::Closings;
+use crate::checkers::responsive;
+use crate::checkers::versions::disks;
+use crate::checkers::versions::writes::{check_refused, check_repetition};
 use crate::clients::Clients;
 use crate::coverage::Situation;
 use crate::factors::Feature;
@@ -161,12 +164,11 @@ impl VersionClients {
     fn answered(&mut self, call: Call, answer: Answer, world: &World, monitor: &mut Monitor) -> Option<Call> {
         let (now_us, rng) = (world.now_us, &mut self.rng);
         let bucket = &mut self.buckets.all[call.bucket];
-        let found = self.closings.check_answer(&call.what, &answer);
-        monitor.report(now_us, Promise::UploadsKept, found);
+        self.closings.check_answer(monitor, now_us, &call.what, &answer);
         match (&call.task, answer) {
             (Task::Write(_), answer) => writes::answered(call, &answer, bucket, now_us, monitor),
             (Task::Repeat, answer) => {
-                writes::check_repetition(&answer, now_us, monitor);
+                check_repetition(&answer, now_us, monitor);
                 None
             }
             (Task::Get, Answer::Got(got)) => {
@@ -174,6 +176,7 @@ impl VersionClients {
                 let read_back = ReadBack::of(get.settings, &got)
                     .map(|read| Call::new(call.bucket, read.request(), Task::ReadBack(Box::new(read))));
                 if bucket.is_doomed {
+                    monitor.decline(Promise::VersionsKept, "clients are deleting the bucket");
                     return read_back;
                 }
                 reads::got(&call, &got, bucket, now_us, monitor);
@@ -211,7 +214,7 @@ impl VersionClients {
                 )
             );
         if self.phase == Phase::Probing && !is_stale {
-            monitor.violated(now_us, Promise::Responsive, format!("{:?} got {answer:?}", call.what));
+            responsive::report_failed_probe(monitor, now_us, &format!("{:?}", call.what), answer);
             return None;
         }
         let may_have_changed = call.may_have_changed;
@@ -220,9 +223,8 @@ impl VersionClients {
             write.is_abandoned = may_have_changed;
             if !repeats && !may_have_changed {
                 write.fate = Fate::Refused;
-                if !write.ranks.is_empty() {
-                    let what = format!("{} was reported as *nothing changed*, but is on a disk", write.request);
-                    monitor.violated(now_us, Promise::HonestAnswers, what);
+                if let Some((key, at)) = call.entry() {
+                    check_refused(monitor, now_us, (key, *at), answer);
                 }
             }
         }
@@ -340,6 +342,10 @@ impl Clients for VersionClients {
     }
 
     fn check_disks(&self, world: &mut World, monitor: &mut Monitor) -> BTreeMap<BucketId, ObjectCount> {
-        disks::check(&self.buckets, world, monitor)
+        let keys = self
+            .buckets
+            .lasting()
+            .flat_map(|bucket| KEYS.map(|name| (bucket.name(), bucket.settings(), bucket.key(name))));
+        disks::check(keys, &self.buckets.deleted, world, monitor)
     }
 }

@@ -1,24 +1,18 @@
 //! The gets and listings of a run with versions, and the checks of what they show.
 
-use bytes::Bytes;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::request::{Get, GetOutcome, List, ListOutcome, Listed, PageEntry, Request, WantedBodies};
 
 use super::buckets::{KEYS, KnownBucket, SeenVersion};
-use super::call::{Call, Listing, Task, report, truth};
-use crate::checkers::records::bodies;
-use crate::checkers::versions::history::{
-    Verdict, check_absent, check_amendments, check_current, check_listed, check_named, written,
-};
+use super::call::{Call, Task, truth};
+use crate::checkers::versions::reads as checks;
+use crate::checkers::versions::reads::Listing;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::rng::Rng;
 use crate::truth::versions::{KeyHistory, Span};
-
-/// A listing with more pages than this is in an endless loop, because no run writes so many versions.
-const PAGES_MAX: usize = 2_000;
 
 fn get(bucket: &KnownBucket, name: &str, version: Option<VersionId>, bodies: WantedBodies) -> Call {
     let get = Get {
@@ -103,10 +97,9 @@ pub(super) fn got(call: &Call, got: &GetOutcome, bucket: &mut KnownBucket, now_u
         ended_us: now_us,
         is_final: false,
     };
-    let history = truth(monitor).key(&get.key);
-    let verdict = check_get(history, get, got, span);
+    checks::check_got(monitor, bucket.name(), get, got, span);
     if get.settings.strict {
-        note_shown(history, &got.record, now_us);
+        note_shown(truth(monitor).key(&get.key), &got.record, now_us);
     }
     monitor
         .coverage
@@ -115,34 +108,8 @@ pub(super) fn got(call: &Call, got: &GetOutcome, bucket: &mut KnownBucket, now_u
             (false, true) => Situation::ReadsAnswered,
             (false, false) => Situation::SloppyReads,
         });
-    let verdict = verdict.map_err(|(promise, what)| (promise, format!("{what}, in a get at {} us", span.begun_us)));
-    report(monitor, now_us, (bucket.name(), &get.key.key), verdict);
     if let Some(seen) = seen_in(&got.record) {
         bucket.see(&get.key, seen);
-    }
-}
-
-fn check_get(history: &KeyHistory, get: &Get, got: &GetOutcome, span: Span) -> Verdict {
-    let shown = written(history, &got.record)?;
-    if let (Some(object), Some(sibling)) = (shown.and_then(|shown| shown.object()), got.record.visible()) {
-        let row: Option<&Bytes> = got
-            .bodies
-            .iter()
-            .find(|(dot, _)| *dot == sibling.dot)
-            .map(|(_, row)| row);
-        if let Some(what) = bodies::check_body(object, sibling, row).filter(|_| get.bodies != WantedBodies::None) {
-            return Err((Promise::BytesMatch, what));
-        }
-    }
-    if !got.stand_ins.is_empty() {
-        return Ok(());
-    }
-    if let Some((version, sibling)) = shown.zip(got.record.shown()) {
-        check_amendments(history, version, sibling, span)?;
-    }
-    match get.version {
-        Some(id) => check_named(history, id, shown, span),
-        None => check_current(history, shown, span),
     }
 }
 
@@ -160,8 +127,7 @@ pub(super) fn listed(
     let begun_us = *listing.begun_us.get_or_insert(call.begun_us);
     listing.by_stand_ins |= page.by_stand_ins;
     listing.pages += 1;
-    if page.entries.len() > list.count_max as usize || listing.pages > PAGES_MAX {
-        monitor.violated(now_us, Promise::ListingsMatch, format!("{list:?} is too long"));
+    if !checks::check_length(monitor, now_us, (&list, &listing), &page) {
         return None;
     }
     if let Listed::Versions { below } = &mut list.what {
@@ -176,9 +142,7 @@ pub(super) fn listed(
         list.after = next;
         return Some(Call::new(call.bucket, Request::List(list), Task::List(listing)));
     }
-    let names: Vec<&String> = listing.entries.iter().map(name_of).collect();
-    let found = (!names.is_sorted()).then(|| format!("{list:?} shows {names:?}"));
-    monitor.report(now_us, Promise::ListingsMatch, found);
+    checks::check_order(monitor, now_us, &list, &listing);
     let span = Span {
         begun_us,
         ended_us: now_us,
@@ -197,69 +161,11 @@ pub(super) fn listed(
                 .seen
                 .insert(key.key.clone(), records.iter().rev().filter_map(seen_in).collect());
         }
-        if !listing.by_stand_ins && !bucket.is_doomed {
-            monitor.coverage.add(Situation::VersionsListed, records.len() as u64);
-            let was_cut = truth(monitor).scans_cut_us.get(&key) >= Some(&begun_us);
-            let is_one_scan = listing.pages == 1 && !was_cut;
-            let verdict = check_key(
-                truth(monitor).key(&key),
-                name,
-                (&list, &listing),
-                &records,
-                span,
-                is_one_scan,
-            );
-            let verdict =
-                verdict.map_err(|(promise, what)| (promise, format!("{what}, in a listing at {begun_us} us")));
-            report(monitor, now_us, (bucket.name(), name), verdict);
+        if bucket.is_doomed {
+            monitor.decline(Promise::VersionsKept, "clients are deleting the bucket");
+        } else {
+            checks::check_listed_key(monitor, (bucket.name(), &key), (&list, &listing), &records, span);
         }
     }
     None
-}
-
-const fn name_of(entry: &PageEntry) -> &String {
-    let (PageEntry::Object { key: name, .. } | PageEntry::CommonPrefix(name)) = entry;
-    name
-}
-
-/// Checks what a whole listing shows of one key.
-fn check_key(
-    history: &KeyHistory,
-    name: &str,
-    (list, listing): (&List, &Listing),
-    records: &[Record],
-    span: Span,
-    is_one_scan: bool,
-) -> Verdict {
-    let folder = (name[list.prefix.len()..].find(&list.delimiter))
-        .filter(|_| !list.delimiter.is_empty())
-        .map(|at| &name[..list.prefix.len() + at + list.delimiter.len()]);
-    let folders = listing
-        .entries
-        .iter()
-        .filter(|entry| Some(name_of(entry).as_str()) == folder)
-        .count();
-    let is_misplaced = records.iter().any(|record| match list.what {
-        Listed::Objects => record.visible().is_none() || records.len() > 1,
-        Listed::Versions { .. } => record.shown().is_none(),
-    });
-    if is_misplaced || folders > 1 || folder.is_some() && !records.is_empty() {
-        return Err((
-            Promise::ListingsMatch,
-            format!("{list:?} shows {folders} folders and {records:?}"),
-        ));
-    }
-    let mut shown = Vec::new();
-    for record in records {
-        if let Some((version, sibling)) = written(history, record)?.zip(record.shown()) {
-            check_amendments(history, version, sibling, span)?;
-            shown.push(version);
-        }
-    }
-    match (list.what, shown.first()) {
-        _ if folders > 0 => Ok(()),
-        (Listed::Objects, None) => check_absent(history, span),
-        (Listed::Objects, Some(current)) => check_current(history, Some(current), span),
-        (Listed::Versions { .. }, _) => check_listed(history, &shown, span, is_one_scan),
-    }
 }

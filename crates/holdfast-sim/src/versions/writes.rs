@@ -11,11 +11,10 @@ use holdfast_core::wire::request::{
 };
 
 use super::buckets::{KnownBucket, SeenVersion};
-use super::call::{Call, Task, report, truth};
-use crate::checkers::versions::history::check_ack;
+use super::call::{Call, Task, truth};
+use crate::checkers::versions::writes as checks;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
-use crate::promise::Promise;
 use crate::rng::Rng;
 use crate::truth::EPOCH_MS;
 use crate::truth::chunks::bytes_of;
@@ -151,28 +150,6 @@ pub(super) fn lose_answer(rng: &mut Rng, call: &mut Call, monitor: &mut Monitor)
     call.write(monitor)?.is_abandoned = true;
     call.may_have_changed = true;
     Some(Call::new(call.bucket, Request::Put(marker), Task::Write(Vec::new())))
-}
-
-/// A round that reports the version of an earlier attempt must have brought it to a majority (rule C3).
-pub(super) fn check_repetition(answer: &Answer, now_us: u64, monitor: &mut Monitor) {
-    // While the homes change, an answer lists two sets of them.
-    if let Answer::Put(outcome) = answer
-        && !outcome.version.is_null()
-        && !monitor.truth.has_moved
-    {
-        let holders = truth(monitor)
-            .holders
-            .get(&outcome.version)
-            .cloned()
-            .unwrap_or_default();
-        let found = (2 * holders.len() <= outcome.preference_list.len()).then(|| {
-            format!(
-                "a round reports version {}, which only {holders:?} have",
-                outcome.version
-            )
-        });
-        monitor.report(now_us, Promise::JudgedVersionsSpread, found);
-    }
 }
 
 /// Now and then a job expires what a get has just shown (rules D6, V9).
@@ -380,7 +357,6 @@ pub(super) fn answered(
         let Task::Write(mut rest) = call.task else { return None };
         return Some(Call::new(call.bucket, rest.pop()?, Task::Write(rest)));
     };
-    let changes = truth(monitor).changes.get(&key.bucket).cloned().unwrap_or_default();
     // A retry keeps the rank of the first answer, even if homes confirm it.
     let by_homes = matches!(answer, Answer::Put(outcome) if outcome.hinted.is_empty()
         && !truth(monitor).ranked_by_stand_ins.contains(&(outcome.version, outcome.dot)));
@@ -388,8 +364,7 @@ pub(super) fn answered(
     let write = &mut history.0[at];
     let Answer::Put(outcome) = answer else {
         write.fate = Fate::Refused;
-        let found = (!write.ranks.is_empty()).then(|| format!("{} got {answer:?}, but is on a disk", write.request));
-        monitor.report(now_us, Promise::OneOutcome, found);
+        checks::check_refused(monitor, now_us, (&key, at), Some(answer));
         let is_locked = matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::Unmet(Unmet::Locked));
         monitor.coverage.note(if is_locked {
             Situation::LocksObeyed
@@ -416,10 +391,7 @@ pub(super) fn answered(
     } else if let (Action::Remove { .. }, Some(seen)) = (&write.action, bucket.seen.get_mut(&key.key)) {
         seen.retain(|seen| Some(seen.id) != write.version);
     }
-    let (verdict, situation) = (
-        check_ack(history, write, outcome.version, &changes),
-        situation_of(history, write),
-    );
+    let situation = situation_of(history, write);
     let manifest = write.object().and_then(|object| object.manifest.clone());
     monitor.chunks.commit(manifest.as_ref());
     monitor.coverage.note(situation);
@@ -428,7 +400,7 @@ pub(super) fn answered(
         Situation::UploadsCompleted,
         matches!(call.what, Request::Upload(_)).into(),
     );
-    report(monitor, now_us, (bucket.name(), &key.key), verdict);
+    checks::check_acked(monitor, now_us, bucket.name(), (&key, at), outcome.version);
     None
 }
 

@@ -6,7 +6,6 @@
 //! before the task does.
 
 mod buckets;
-mod check_answer;
 mod chunk_reads;
 mod chunked;
 mod deleted_runs;
@@ -25,13 +24,13 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, Request};
 use operation::{AnswerKind, Operation};
 
+use crate::checkers::records::answers;
+use crate::checkers::{converged, responsive};
 use crate::clients::Clients;
-use crate::converged;
 use crate::coverage::Situation;
 use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
-use crate::promise::Promise;
 use crate::rng::{Rng, Stream};
 use crate::truth::WriteIx;
 use crate::world::{ClientEvent, ClientIx, Disconnect, World};
@@ -291,7 +290,7 @@ impl Workload {
         });
         match operation.verdict(&answer) {
             AnswerKind::Done => {
-                check_answer::answer(world.now_us, monitor, &operation, &answer);
+                answers::answer(world.now_us, monitor, &operation.call(), &answer);
                 self.memory.learn(&monitor.truth, &operation.ask, &answer);
                 if let (Request::Count(settings), Answer::Counted(count)) = (&operation.ask.what, &answer) {
                     self.counts.insert(settings.id, *count);
@@ -306,13 +305,12 @@ impl Workload {
             }
             AnswerKind::Failed { may_have_changed } => {
                 if operation.must_succeed {
-                    let what = format!("{} failed: {answer:?}", operation.describe());
-                    monitor.violated(world.now_us, Promise::Responsive, what);
+                    responsive::report_failed_probe(monitor, world.now_us, &operation.describe(), Some(&answer));
                 }
                 operation.may_have_changed |= may_have_changed;
-                check_answer::failure(monitor, &answer);
+                answers::failure(monitor, &answer);
                 if may_have_changed {
-                    check_answer::uncertain(monitor, &operation);
+                    answers::uncertain(monitor, &operation.call());
                 }
                 let pointless = operation::is_final(&answer);
                 self.failed(client, operation, pointless, world, monitor);
@@ -325,12 +323,11 @@ impl Workload {
             return;
         };
         if operation.must_succeed {
-            let what = format!("{} got no answer", operation.describe());
-            monitor.violated(world.now_us, Promise::Responsive, what);
+            responsive::report_failed_probe(monitor, world.now_us, &operation.describe(), None);
         }
         operation.may_have_changed |= may_have_changed;
         if may_have_changed {
-            check_answer::uncertain(monitor, &operation);
+            answers::uncertain(monitor, &operation.call());
         }
         self.failed(client, operation, false, world, monitor);
     }
@@ -354,7 +351,7 @@ impl Workload {
             self.clients[client.0].operation = Some(operation);
             return world.wake(client, pause_us);
         }
-        check_answer::given_up(world.now_us, monitor, &operation);
+        answers::given_up(world.now_us, monitor, &operation.call());
         self.go_on(client, Some(OperationResult::GaveUp), world, monitor);
     }
 }

@@ -9,6 +9,7 @@ use holdfast_core::wire::request::{
 };
 
 use super::{TaskContext, WriteOf, fresh_request};
+use crate::checkers::records::answers::PlainCall;
 use crate::rng::Rng;
 use crate::world::World;
 
@@ -153,6 +154,18 @@ impl Operation {
 
     fn reads_upload(&self) -> bool {
         matches!(&self.ask.what, Request::Upload(upload) if matches!(upload.step, UploadStep::Read { .. }))
+    }
+
+    /// What the checkers need to know of it.
+    pub(super) fn call(&self) -> PlainCall<'_> {
+        PlainCall {
+            what: &self.ask.what,
+            request: self.ask.request,
+            write: self.ask.write.map(|(write, _)| write),
+            bytes: self.ask.bytes.as_ref(),
+            asked_us: self.asked_us,
+            may_have_changed: self.may_have_changed,
+        }
     }
 }
 

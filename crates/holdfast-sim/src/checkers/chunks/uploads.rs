@@ -1,10 +1,14 @@
 //! *Uploads and parts are kept until they are closed, and then stay closed* (rule D9). Only one
 //! client works on an upload, so it is known exactly what a read may show.
 
+use std::collections::BTreeMap;
+
 use holdfast_core::types::ids::{BucketId, UploadId};
 use holdfast_core::wire::format::rows::decode_upload;
-use holdfast_core::wire::request::{UploadInfo, UploadPart, UploadState};
+use holdfast_core::wire::request::{Answer, Request, UploadInfo, UploadPart, UploadState, UploadStep};
 
+use crate::monitor::Monitor;
+use crate::promise::Promise;
 use crate::truth::{EPOCH_MS, Truth, WriteIx};
 
 /// The upload in a row, if its deadline passed before the run began. Such a row comes from a clock
@@ -125,4 +129,23 @@ pub fn check_list(
 /// If `after` has no id, it excludes every upload of the key.
 fn is_after(here: &(String, Option<UploadId>), after: &(String, Option<UploadId>)) -> bool {
     here.0 > after.0 || (here.0 == after.0 && after.1.is_some() && here.1 > after.1)
+}
+
+/// How each upload was closed, as clients were told. In a strict bucket, an abort and a completion never both succeed
+/// (rule C5).
+#[derive(Default)]
+pub(crate) struct Closings(BTreeMap<UploadId, UploadState>);
+
+impl Closings {
+    pub(crate) fn check_answer(&mut self, monitor: &mut Monitor, now_us: u64, request: &Request, answer: &Answer) {
+        let Request::Upload(upload) = request else { return };
+        let (id, state) = match (&upload.step, answer) {
+            (UploadStep::Complete { id, .. }, Answer::Put(_)) => (id, UploadState::Completed),
+            (UploadStep::Abort { id }, Answer::UploadAborted) => (id, UploadState::Aborted),
+            _ => return,
+        };
+        let found = (*self.0.entry(*id).or_insert(state) != state)
+            .then(|| format!("upload {id} is both completed and aborted"));
+        monitor.report(now_us, Promise::UploadsKept, found);
+    }
 }

@@ -88,9 +88,9 @@ impl World {
                 })
     }
 
-    /// Garbage that should have been collected: a chunk, a tombstone, a closed upload or an old
+    /// Looks for garbage that should have been collected: a chunk, a tombstone, a closed upload or an old
     /// life.
-    pub fn dead_chunk(&self, monitor: &mut Monitor) -> Option<String> {
+    pub fn check_garbage_removed(&self, monitor: &mut Monitor) {
         let disks: Vec<&MemoryStore> = self.members.iter().map(|of| &of.disk.store).collect();
         let now_ms = EPOCH_MS + self.now_us / 1_000;
         let due_tombstone = forgotten::check_no_tombstone(&disks, now_ms);
@@ -113,10 +113,11 @@ impl World {
                     Exemption::RevivedChunkAwaitsSweep,
                 )
         };
-        forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, is_noted)
+        let found = forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, is_noted)
             .or(due_tombstone)
             .or_else(|| forgotten::check_no_closed_upload(&disks))
-            .or_else(|| forgotten::check_no_old_lives(&disks, LIVES_KEPT_FEW))
+            .or_else(|| forgotten::check_no_old_lives(&disks, LIVES_KEPT_FEW));
+        monitor.report(self.now_us, Promise::GarbageRemoved, found);
     }
 
     /// The core's own last check has kept a member from deleting a row or a chunk.

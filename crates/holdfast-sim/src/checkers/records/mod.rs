@@ -1,6 +1,7 @@
 //! The checkers of records: their dots and contexts, the puts that write them, and the hints and comparisons that spread them.
 
 pub mod acked_kept;
+pub mod answers;
 pub mod bodies;
 pub mod catching_up;
 pub mod clocks;

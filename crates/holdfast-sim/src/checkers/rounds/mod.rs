@@ -3,5 +3,6 @@
 pub mod chosen;
 pub mod judged;
 pub mod linearizable;
+pub mod races;
 pub mod registers;
 pub mod votes;

@@ -15,6 +15,8 @@ use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::format::record::decode_row;
 
 use crate::coverage::{Coverage, Situation};
+use crate::judgements::JudgementCounts;
+use crate::monitor::Monitor;
 use crate::observation::RowChange;
 use crate::promise::Promise;
 use crate::truth::versions::{Action, Expected, Fate, KeyHistory, Span, VersionWrite, VersionsTruth};
@@ -156,8 +158,7 @@ pub fn check_ack(history: &KeyHistory, write: &VersionWrite, named: VersionId, c
             None => Ok(()),
         };
     }
-    // A round whose settings predate versioning reads only the null version, so its condition cannot be checked.
-    if !write.settings.versioning.has_versions() && history.versions().any(|version| !version.is_null()) {
+    if has_outdated_view(history, write) {
         return Ok(());
     }
     check_condition(history, write, span).map_err(|(promise, what)| {
@@ -372,4 +373,63 @@ pub fn check_listed(history: &KeyHistory, listed: &[&VersionWrite], span: Span, 
         }
     }
     Ok(())
+}
+
+/// Reports what a checker found about a key.
+pub(crate) fn report(monitor: &mut Monitor, now_us: u64, (bucket, key): (&str, &str), verdict: Verdict) {
+    if let Err((promise, what)) = verdict {
+        monitor.violated(now_us, promise, format!("{key:?} in {bucket}: {what}"));
+    }
+}
+
+/// Counts the promises for which a read of a key in this span is a case, and those that the history leaves open.
+pub(crate) fn count_read(counts: &mut JudgementCounts, history: &KeyHistory, span: Span) {
+    let is_acked = |write: &&VersionWrite| matches!(write.fate, Fate::Acked { at_us, .. } if at_us < span.begun_us);
+    match history
+        .0
+        .iter()
+        .rev()
+        .filter(is_acked)
+        .find(|write| write.makes_version())
+    {
+        Some(last) if !last.is_due(span) => counts.note_declined(
+            Promise::VersionsKept,
+            "stand-ins helped to acknowledge the last version",
+        ),
+        Some(last) if last.is_abandoned && !last.is_round => counts.note_declined(
+            Promise::VersionsKept,
+            "an attempt at the last version may take effect late",
+        ),
+        Some(_) => counts.note_judged(Promise::VersionsKept),
+        None => {}
+    }
+    let promise_of = |write: &VersionWrite| match &write.action {
+        Action::Remove { .. } => Some(Promise::RemovedNeverReturns),
+        Action::Amend(amendment) if matches!(amendment.change, Change::Tags(_)) => Some(Promise::AmendmentsKept),
+        Action::Amend(_) => Some(Promise::LocksKept),
+        Action::Store(_, lock) => (*lock != Lock::default()).then_some(Promise::LocksKept),
+        Action::Hide(_) | Action::Expire => None,
+    };
+    for promise in [
+        Promise::RemovedNeverReturns,
+        Promise::AmendmentsKept,
+        Promise::LocksKept,
+    ] {
+        match history
+            .0
+            .iter()
+            .rev()
+            .filter(is_acked)
+            .find(|write| promise_of(write) == Some(promise))
+        {
+            Some(last) if last.is_due(span) => counts.note_judged(promise),
+            Some(_) => counts.note_declined(promise, "stand-ins helped to acknowledge the last such write"),
+            None => {}
+        }
+    }
+}
+
+/// A round whose settings predate versioning reads only the null version, so its condition cannot be checked.
+pub(crate) fn has_outdated_view(history: &KeyHistory, write: &VersionWrite) -> bool {
+    !write.settings.versioning.has_versions() && history.versions().any(|version| !version.is_null())
 }

@@ -3,25 +3,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::node::{check_version_index, count_orphans};
+use holdfast_core::node::check_version_index;
 use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::ids::BucketId;
+use holdfast_core::types::ids::{BucketId, ObjectKey};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::request::ObjectCount;
 
-use super::buckets::{Buckets, KEYS};
-use super::call::{report, truth};
-use crate::checkers::versions::history::{Verdict, check_amendments, check_listed, written};
-use crate::converged;
+use crate::checkers::converged;
+use crate::checkers::rounds::races::has_orphans;
+use crate::checkers::versions::history::{Verdict, check_amendments, check_listed, count_read, report, written};
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::truth::versions::{KeyHistory, Span};
-use crate::world::{Process, World};
+use crate::world::World;
 
-/// Checks all disks, and returns what each bucket holds.
-pub(super) fn check(buckets: &Buckets, world: &mut World, monitor: &mut Monitor) -> BTreeMap<BucketId, ObjectCount> {
+/// Checks all disks, and returns what each bucket holds. Each of the `keys` comes with the name and the settings of its
+/// bucket. `deleted` says of each deleted bucket whether every member had synced its closing.
+pub(crate) fn check<'a>(
+    keys: impl Iterator<Item = (&'a str, BucketSettings, ObjectKey)>,
+    deleted: &BTreeMap<BucketId, bool>,
+    world: &mut World,
+    monitor: &mut Monitor,
+) -> BTreeMap<BucketId, ObjectCount> {
     let now_us = world.now_us;
     let span = Span {
         begun_us: now_us,
@@ -31,30 +36,31 @@ pub(super) fn check(buckets: &Buckets, world: &mut World, monitor: &mut Monitor)
     let rows = world.members.iter().flat_map(|of| of.disk.store.rows(Space::Rows));
     let places: BTreeSet<Place> = rows.filter_map(|(key, _)| Some(Place::parse(key)?.0)).collect();
     let mut counts: BTreeMap<BucketId, ObjectCount> = BTreeMap::new();
-    for (bucket, name) in buckets.lasting().flat_map(|bucket| KEYS.map(|name| (bucket, name))) {
-        let key = bucket.key(name);
-        let history = truth(monitor).key(&key).clone();
+    for (bucket, settings, key) in keys {
+        let history = monitor.versions.get_or_insert_default().key(&key).clone();
         let mut records: Vec<Record> = (places.iter().filter(|place| place.object_key() == key))
-            .map(|place| check_place(world, monitor, &history, &bucket.settings(), place))
+            .map(|place| check_place(world, monitor, &history, &settings, place))
             .collect();
         for record in &records {
             *counts.entry(key.bucket).or_default() += converged::count_of(record);
         }
         records.sort_by_key(|record| std::cmp::Reverse(record.rank()));
+        count_read(&mut monitor.coverage.judgements, &history, span);
         let verdict = check_key(&history, &records, span);
         let verdict = verdict.map_err(|(promise, what)| (promise, format!("{what}, in the end")));
-        report(monitor, now_us, (bucket.name(), name), verdict);
+        report(monitor, now_us, (bucket, &key.key), verdict);
     }
-    for (bucket, was_closed_by_all) in &buckets.deleted {
-        let has_orphans = world.members.iter().any(|of| {
-            matches!(&of.process, Process::Up(node)
-                if count_orphans(&node.registry(), &of.disk).is_ok_and(|orphans| orphans.contains_key(bucket)))
-        });
-        let standing = truth(monitor).keys_of(*bucket).find_map(|(_, history)| {
-            // Only versions with a body are counted as orphans.
-            let mut standing = history.standing(span);
-            standing.find(|version| *was_closed_by_all || !has_orphans && version.object().is_some())
-        });
+    for (bucket, was_closed_by_all) in deleted {
+        let has_orphans = has_orphans(world, *bucket);
+        let standing = monitor
+            .versions
+            .get_or_insert_default()
+            .keys_of(*bucket)
+            .find_map(|(_, history)| {
+                // Only versions with a body are counted as orphans.
+                let mut standing = history.standing(span);
+                standing.find(|version| *was_closed_by_all || !has_orphans && version.object().is_some())
+            });
         let found = standing.map(|version| format!("{} was acknowledged, and its bucket is deleted", version.request));
         monitor.report(now_us, Promise::BucketsKept, found);
     }

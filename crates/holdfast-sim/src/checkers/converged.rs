@@ -1,6 +1,6 @@
 //! *After all faults have ended and the cluster is silent, all homes hold the same*: every row,
 //! body, upload, part and count, and every live chunk. What they hold must also satisfy the other
-//! promises. Unlike the other checkers, this one reads the disks of the world itself.
+//! promises.
 
 use std::collections::BTreeMap;
 
@@ -131,7 +131,7 @@ pub(crate) fn agreed_record(world: &World, monitor: &mut Monitor, place: &Place,
                 let excuse = has_returned.then_some(Exemption::RemovalReturnedWhileCollected);
                 monitor.report_unless(world.now_us, Promise::Converged, Some(what), excuse);
             }
-            Some(_) => {}
+            Some(_) => monitor.kept(Promise::Converged),
         }
     }
     first.map(|(_, record)| record)
@@ -264,6 +264,7 @@ fn check_side_rows(world: &World, monitor: &mut Monitor, space: Space) {
         // The uploads of other clients are not in this history.
         let is_foreign = |place: &Place| monitor.truth.keys_of(place.bucket).next().is_none();
         if monitor.versions.is_some() && place.as_ref().is_some_and(is_foreign) {
+            monitor.decline(Promise::Converged, "the upload is of a client with versions");
             continue;
         }
         let key = place
@@ -445,5 +446,39 @@ fn check_registry(world: &World, monitor: &mut Monitor, member: usize) {
             keys(&expected)
         );
         violated(world, monitor, what);
+    }
+}
+
+/// Compares the counts that clients were told with what each bucket holds.
+pub(crate) fn check_counted(
+    world: &World,
+    monitor: &mut Monitor,
+    told: &BTreeMap<BucketId, ObjectCount>,
+    held: &BTreeMap<BucketId, ObjectCount>,
+) {
+    for (bucket, counted) in told {
+        let held = held.get(bucket).copied().unwrap_or_default();
+        let found =
+            (*counted != held).then(|| format!("bucket {bucket} is counted as {counted:?}, but holds {held:?}"));
+        monitor.report(world.now_us, Promise::Converged, found);
+    }
+}
+
+/// No member keeps the proposal of a round.
+pub(crate) fn check_rounds_finished(world: &World, monitor: &mut Monitor) {
+    for (member, of) in world.members.iter().enumerate() {
+        let found = of
+            .disk
+            .store
+            .rows(Space::Proposals)
+            .next()
+            .map(|_| format!("n{member} has an unfinished round"));
+        monitor.report(world.now_us, Promise::Converged, found);
+    }
+}
+
+impl World {
+    pub(crate) fn check_rot_repaired(&self, monitor: &mut Monitor) {
+        monitor.report(self.now_us, Promise::RotRepaired, self.rotten());
     }
 }

@@ -1,9 +1,10 @@
 //! Takes what a client learned from a reply into the true history, and lets the checkers look at
 //! what it was shown.
 
+use bytes::Bytes;
+use holdfast_core::types::ids::RequestId;
 use holdfast_core::wire::request::{Answer, GetOutcome, PageEntry, Request, UploadStep, WantedBodies, WriteFault};
 
-use super::operation::Operation;
 use crate::checkers::chunks::uploads;
 use crate::checkers::reads::listing;
 use crate::checkers::records::acked_kept::{self, AckScope};
@@ -12,14 +13,27 @@ use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::trace_text;
+use crate::truth::WriteIx;
+
+/// A request of a plain client, with all its attempts so far.
+pub(crate) struct PlainCall<'a> {
+    pub(crate) what: &'a Request,
+    pub(crate) request: RequestId,
+    pub(crate) write: Option<WriteIx>,
+    /// The bytes that a chunk must have.
+    pub(crate) bytes: Option<&'a Bytes>,
+    /// When the last attempt began.
+    pub(crate) asked_us: u64,
+    pub(crate) may_have_changed: bool,
+}
 
 /// A reply that is no failure.
-pub(super) fn answer(now_us: u64, monitor: &mut Monitor, operation: &Operation, answer: &Answer) {
-    let asked_us = operation.asked_us;
-    match (answer, &operation.ask.what) {
+pub(crate) fn answer(now_us: u64, monitor: &mut Monitor, call: &PlainCall<'_>, answer: &Answer) {
+    let asked_us = call.asked_us;
+    match (answer, call.what) {
         (Answer::Put(outcome), what) => {
             monitor.coverage.note(Situation::WritesAcked);
-            if let Some((write, _)) = operation.ask.write {
+            if let Some(write) = call.write {
                 monitor.acknowledged(now_us, write, outcome);
             }
             if let Request::Upload(upload) = what {
@@ -44,8 +58,8 @@ pub(super) fn answer(now_us: u64, monitor: &mut Monitor, operation: &Operation, 
             monitor.report(now_us, Promise::ListingsMatch, found);
         }
         (Answer::ChunkRead(read), _) => {
-            let differs = operation.ask.bytes.as_ref().is_some_and(|expected| expected != read);
-            let found = differs.then(|| format!("{} returned {} wrong bytes", operation.describe(), read.len()));
+            let differs = call.bytes.is_some_and(|expected| expected != read);
+            let found = differs.then(|| format!("{} returned {} wrong bytes", call.request, read.len()));
             monitor.report(now_us, Promise::BytesMatch, found);
         }
         (Answer::Upload(info, parts), Request::Upload(upload)) => {
@@ -118,6 +132,9 @@ fn got_record(
         monitor.report(now_us, Promise::ReplacedNeverReturns, found);
     } else {
         monitor.coverage.note(Situation::SloppyReads);
+        for promise in [Promise::AckedKept, Promise::ReplacedNeverReturns] {
+            monitor.decline(promise, "stand-ins answered, which ReadsCurrent judges");
+        }
     }
     let visible = got.record.visible().map(|sibling| sibling.dot);
     for sibling in got.record.siblings() {
@@ -138,18 +155,18 @@ fn got_record(
 }
 
 /// A reply that is a failure.
-pub(super) fn failure(monitor: &mut Monitor, answer: &Answer) {
+pub(crate) fn failure(monitor: &mut Monitor, answer: &Answer) {
     if matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::TooManySiblings) {
         monitor.coverage.note(Situation::SiblingsCapped);
     }
 }
 
 /// An attempt got no certain reply, so it may take effect late.
-pub(super) fn uncertain(monitor: &mut Monitor, operation: &Operation) {
-    if let Some((write, _)) = operation.ask.write {
+pub(crate) fn uncertain(monitor: &mut Monitor, call: &PlainCall<'_>) {
+    if let Some(write) = call.write {
         monitor.truth.abandon(write);
     }
-    if let Request::Upload(upload) = &operation.ask.what
+    if let Request::Upload(upload) = call.what
         && let UploadStep::PutPart { id, part } = &upload.step
         && let Some(upload) = monitor.truth.uploads.get_mut(*id)
     {
@@ -159,23 +176,19 @@ pub(super) fn uncertain(monitor: &mut Monitor, operation: &Operation) {
 }
 
 /// The client gave up.
-pub(super) fn given_up(now_us: u64, monitor: &mut Monitor, operation: &Operation) {
-    let Some((write, _)) = operation.ask.write else {
+pub(crate) fn given_up(now_us: u64, monitor: &mut Monitor, call: &PlainCall<'_>) {
+    let Some(write) = call.write else {
         return monitor.coverage.note(Situation::ReadsFailed);
     };
-    if operation.may_have_changed {
+    if call.may_have_changed {
         return monitor.coverage.note(Situation::WritesUnknown);
     }
     monitor.coverage.note(Situation::WritesRefused);
     monitor.truth.refuse(write);
     let of = monitor.truth.write(write);
-    if let Some(dot) = of.dots.last() {
-        let dot = monitor.truth.of(of.key).dots[dot.0].dot;
-        let what = format!(
-            "{} was reported as *nothing changed*, but issued {}",
-            operation.describe(),
-            trace_text::name(dot)
-        );
-        monitor.violated(now_us, Promise::HonestAnswers, what);
-    }
+    let found = of.dots.last().map(|dot| {
+        let dot = trace_text::name(monitor.truth.of(of.key).dots[dot.0].dot);
+        format!("{} was reported as *nothing changed*, but issued {dot}", call.request)
+    });
+    monitor.report(now_us, Promise::HonestAnswers, found);
 }
