@@ -483,7 +483,7 @@ impl SeedPlan {
         self.changes.is_some() && self.uses(Feature::Members)
     }
 
-    /// Whether clients write many chunks, and the checkers follow every piece of them.
+    /// Whether clients write many chunks.
     pub(crate) const fn follows_chunks(&self) -> bool {
         self.erasure.is_some() || self.witness.is_some()
     }

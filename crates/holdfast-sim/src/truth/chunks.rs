@@ -1,4 +1,4 @@
-//! The chunks that clients have written in a run with codes or a witness, and the losses that each must survive.
+//! The chunks that clients have written, and the losses that each must survive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,19 +104,18 @@ fn encode(code: Code, chunk: Bytes, block_bytes: u32) -> Vec<PieceBody> {
     }
 }
 
-/// Empty in a run without codes or a witness.
 #[derive(Debug, Default)]
 pub struct ChunksTruth {
     pub by_id: BTreeMap<ChunkId, ChunkTruth>,
     /// In the order of their acknowledgement.
     pub acked: Vec<ChunkId>,
-    /// The parts that acknowledged writes have named, also in a run without codes.
+    /// The parts that acknowledged writes have named.
     pub committed: BTreeSet<PartId>,
-    /// The parts of which a write was in transit for longer than a collection takes, also in a run without codes.
+    /// The parts of which a write was in transit for longer than a collection takes.
     pub late_parts: BTreeSet<PartId>,
-    /// The parts of which an old copy has brought back a piece that its disk had removed, also in a run without codes.
+    /// The parts of which an old copy has brought back a piece that its disk had removed.
     pub revived_parts: BTreeSet<PartId>,
-    /// The chunks that a node has begun to remove, also in a run without codes.
+    /// The chunks that a node has begun to remove.
     pub removed: BTreeSet<ChunkId>,
     /// The buckets of which a node has stored a fragment.
     pub coded_buckets: BTreeSet<BucketId>,

@@ -1,4 +1,4 @@
-//! Reads of acknowledged chunks in a run with codes or a witness: whole or in ranges, with and without the chunk's length.
+//! Reads of acknowledged chunks: whole or in ranges, with and without the chunk's length.
 
 use holdfast_core::wire::request::{ReadChunk, Request};
 

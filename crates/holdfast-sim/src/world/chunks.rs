@@ -2,7 +2,6 @@
 
 use holdfast_core::bodies::placement::chunk_partition;
 use holdfast_core::node::Input;
-use holdfast_core::types::erasure::{Piece, PieceId};
 use holdfast_core::types::ids::ChunkId;
 use holdfast_core::types::storage::{ChunkToken, ReadError};
 use holdfast_core::wire::effect::ClientToken;
@@ -97,27 +96,21 @@ impl World {
     }
 
     pub(crate) fn note_chunk_request(&mut self, monitor: &mut Monitor, token: ClientToken, request: &ClientRequest) {
-        let mut chunk = self.begin_chunk_request(monitor, request);
-        if let Request::ReadChunk(read) = &request.what {
+        let chunk = self.begin_chunk_request(monitor, request);
+        if let Request::ReadChunk(_) = &request.what {
             // A read tells an unavailable chunk from a lost one only when all holders fail at once (rule D11).
             let may_fail =
                 self.plan.has(FaultKind::ChunkErrors) && self.are_faults_striking() && !monitor.has_real_jobs;
             if may_fail && self.rng.per_mille(UNREADABLE_PER_MILLE) {
                 self.pieces_unreadable_until_us = self.now_us + UNREADABLE_US;
             }
-            let copy = PieceId {
-                partition: chunk_partition(&self.layout, read.id),
-                chunk: read.id,
-                piece: Piece::Copy,
-            };
-            let holders = self.holders_of_copy(copy);
-            chunk = chunk.or(Some(ChunkRequest::ReadCopy { copy, holders }));
         }
         self.in_flight.entry(token).and_modify(|asked| asked.chunk = chunk);
     }
 
-    pub(crate) fn holders_of_copy(&self, copy: PieceId) -> MachineSet {
-        let holds = |member: &usize| self.members[*member].disk.store.has_piece(copy);
+    pub(crate) fn holders_of_copy(&self, id: ChunkId) -> MachineSet {
+        let partition = chunk_partition(&self.layout, id);
+        let holds = |member: &usize| self.members[*member].disk.store.has_chunk(partition, id);
         (0..self.members.len()).filter(holds).collect()
     }
 
@@ -150,10 +143,7 @@ pub(crate) enum ChunkRequest {
     Read {
         id: ChunkId,
         was_acked: bool,
-    },
-    /// A read in a run without codes, with the machines that had an intact copy when it arrived.
-    ReadCopy {
-        copy: PieceId,
+        /// The machines that had an intact copy when the read arrived.
         holders: MachineSet,
     },
 }

@@ -45,7 +45,7 @@ impl World {
         self.plan.erasure.is_some()
     }
 
-    /// Whether clients write many chunks, and the checkers follow every piece of them.
+    /// Whether clients write many chunks.
     #[must_use]
     pub const fn follows_chunks(&self) -> bool {
         self.plan.follows_chunks()

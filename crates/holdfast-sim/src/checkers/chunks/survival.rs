@@ -1,10 +1,10 @@
-//! Shows the checkers of a run with codes or a witness what happens to chunks. A chunk is checked only when it can have become
+//! Shows the checkers what happens to chunks. A chunk is checked only when it can have become
 //! less safe: when it is acknowledged, when a piece is removed, and when a member leaves.
 
 use std::collections::BTreeSet;
 
 use holdfast_core::layout::{Layout, Member, MemberRole};
-use holdfast_core::types::erasure::{Piece, PieceBody, PieceId};
+use holdfast_core::types::erasure::{Piece, PieceBody};
 use holdfast_core::types::ids::{ChunkId, NodeId};
 use holdfast_core::types::storage::{ChunkToken, Space, Storage};
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request, WriteFault};
@@ -27,30 +27,30 @@ use crate::world::{InFlight, PATIENT_DEADLINE_MS, Process, World};
 
 impl World {
     /// Checks a member that calls a chunk lost. No member of its layout may have had a copy during the whole read.
-    fn check_copies_lost(&self, asked: &InFlight, copy: PieceId, holders: MachineSet) -> Option<String> {
+    fn check_copies_lost(&self, asked: &InFlight, id: ChunkId, holders: MachineSet) -> Option<String> {
         let of = (self.members.get(asked.member)).filter(|of| of.adopted_us < asked.arrival_us)?;
         let layout = of.layout.as_ref().unwrap_or(&self.layout);
         let is_member = |holder: usize| layout.serving().any(|member| member.id == self.ids[holder]);
-        let holder = (self.holders_of_copy(copy).iter()).find(|holder| holders.has(*holder) && is_member(*holder))?;
-        let (member, chunk) = (asked.member, trace_text::chunk(copy.chunk));
+        let holder = (self.holders_of_copy(id).iter()).find(|holder| holders.has(*holder) && is_member(*holder))?;
+        let (member, chunk) = (asked.member, trace_text::chunk(id));
         Some(format!("n{member} says that {chunk} is lost, but n{holder} has a copy"))
     }
 
     pub(crate) fn begin_chunk_request(&self, monitor: &mut Monitor, request: &ClientRequest) -> Option<ChunkRequest> {
-        let block_bytes = self.follows_chunks().then(|| self.block_bytes())?;
         match &request.what {
             Request::WriteChunk(write) => {
                 let layouts = self.members.iter().filter(|of| of.may_run());
                 let layouts = layouts.filter_map(|of| of.layout.as_ref().or(of.first_layout.as_ref()));
                 let since = layouts.map(|layout| layout.stamp()).min()?;
                 let chunk = monitor.chunks.by_id.entry(write.id);
-                chunk.or_insert_with(|| ChunkTruth::new(write, &self.layout, since, block_bytes));
+                chunk.or_insert_with(|| ChunkTruth::new(write, &self.layout, since, self.block_bytes()));
                 let (id, deadline_ms) = (write.id, request.deadline_ms);
                 Some(ChunkRequest::Write { id, deadline_ms })
             }
             Request::ReadChunk(read) => Some(ChunkRequest::Read {
                 id: read.id,
-                was_acked: monitor.chunks.by_id.get(&read.id)?.is_kept(),
+                was_acked: monitor.chunks.by_id.get(&read.id).is_some_and(ChunkTruth::is_kept),
+                holders: self.holders_of_copy(read.id),
             }),
             _ => None,
         }
@@ -71,18 +71,16 @@ impl World {
                     monitor.violated(self.now_us, Promise::ChunksWritable, what);
                 }
             }
-            (Some(ChunkRequest::Read { id, was_acked }), Answer::ReadFailed(fault)) => {
-                if monitor.chunks.by_id[&id].is_collected {
+            (Some(ChunkRequest::Read { id, was_acked, holders }), Answer::ReadFailed(fault)) => {
+                if monitor.chunks.by_id.get(&id).is_some_and(|chunk| chunk.is_collected) {
                     return true;
                 }
-                if was_acked && *fault == ReadFault::Lost {
-                    let what = format!("n{} says that {} is lost", asked.member, trace_text::chunk(id));
-                    monitor.violated(self.now_us, Promise::SurvivorsFound, what);
+                if *fault == ReadFault::Lost {
+                    let found =
+                        was_acked.then(|| format!("n{} says that {} is lost", asked.member, trace_text::chunk(id)));
+                    let found = found.or_else(|| self.check_copies_lost(asked, id, holders));
+                    monitor.report(self.now_us, Promise::SurvivorsFound, found);
                 }
-            }
-            (Some(ChunkRequest::ReadCopy { copy, holders }), Answer::ReadFailed(ReadFault::Lost)) => {
-                let found = self.check_copies_lost(asked, copy, holders);
-                monitor.report(self.now_us, Promise::SurvivorsFound, found);
             }
             _ => {}
         }
