@@ -7,6 +7,17 @@ use std::collections::BTreeMap;
 
 use crate::promise::Promise;
 
+/// What is wrong with a case, if anything, or why the checker has not judged it.
+pub type Judgement = Result<Option<String>, Unjudged>;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Unjudged {
+    /// The promise says nothing about what was observed. That is not counted.
+    NoCase,
+    /// The promise covers the case, but for this reason the checker cannot tell whether it is kept.
+    Declined(&'static str),
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JudgementCounts {
     judged: [u64; Promise::ALL.len()],

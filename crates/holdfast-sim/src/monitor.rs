@@ -6,6 +6,7 @@ use holdfast_core::types::ids::RequestId;
 
 use crate::coverage::Coverage;
 use crate::exemptions::Exemption;
+use crate::judgements::{Judgement, Unjudged};
 use crate::observation::RowChange;
 use crate::promise::{Promise, Violation};
 use crate::trace::Trace;
@@ -102,6 +103,15 @@ impl Monitor {
                 self.kept(promise);
             }
             (found, _) => self.report(now_us, promise, found),
+        }
+    }
+
+    /// Reports or counts the result of a checker that does not judge everything that it is shown.
+    pub fn judge(&mut self, now_us: u64, promise: Promise, judgement: Judgement) {
+        match judgement {
+            Ok(found) => self.report(now_us, promise, found),
+            Err(Unjudged::Declined(reason)) => self.decline(promise, reason),
+            Err(Unjudged::NoCase) => {}
         }
     }
 }

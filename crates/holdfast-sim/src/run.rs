@@ -306,7 +306,7 @@ impl Run {
     }
 
     /// Runs until nothing but gossip is left to do. Each periodic scrub leaves a superseded timeout in the queue, and on
-    /// many nodes these can overlap for ever (seed 10001516). So after half of the time they are no longer awaited.
+    /// many nodes these can overlap for ever. So after half of the time they are no longer awaited.
     fn until_silent(&mut self, what: &str, within_us: u64) {
         let halfway_us = self.world.now_us + within_us / 2;
         self.until(what, within_us, |Run { world, .. }| {

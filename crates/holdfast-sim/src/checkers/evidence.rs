@@ -4,6 +4,7 @@ use holdfast_core::types::garbage::{GcReply, GcRequest};
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::round_message::{RoundReply, RoundRequest};
 
+use crate::judgements::Unjudged::NoCase;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::world::{Process, World};
@@ -42,8 +43,9 @@ impl World {
                 RoundRequest::Accept(round, proposal) => {
                     let history = truth.history_of(&round.place.object_key());
                     let found = history
+                        .ok_or(NoCase)
                         .and_then(|history| promises.check_proposal((from, node.layout()), (round, proposal), history));
-                    monitor.report(self.now_us, Promise::JudgedVersionsSpread, found);
+                    monitor.judge(self.now_us, Promise::JudgedVersionsSpread, found);
                 }
                 _ => {}
             },
@@ -58,7 +60,7 @@ impl World {
                     .rules
                     .questions
                     .check_answer((from, to, *op), &of.disk.store, named);
-                monitor.report(self.now_us, Promise::NamesReported, found);
+                monitor.judge(self.now_us, Promise::NamesReported, found);
             }
             _ => {}
         }

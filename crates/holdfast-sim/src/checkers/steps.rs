@@ -7,6 +7,7 @@ use holdfast_core::layout::LayoutStamp;
 use holdfast_core::types::garbage::{GcReply, GcRequest};
 use holdfast_core::types::ids::{NodeId, RequestId};
 use holdfast_core::types::place::Place;
+use holdfast_core::types::quorum::ZoneRule;
 use holdfast_core::types::storage::{Space, WriteSeq};
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
@@ -33,6 +34,7 @@ use crate::checkers::rounds::registers::RegisterRepairs;
 use crate::checkers::rounds::votes::SyncedVotes;
 use crate::coverage::Situation;
 use crate::factors::Feature;
+use crate::judgements::Unjudged::{Declined, NoCase};
 use crate::monitor::Monitor;
 use crate::observation::{Cause, RowChange};
 use crate::promise::Promise;
@@ -40,6 +42,8 @@ use crate::truth::{NodeIx, n_of_any};
 use crate::world::chunks::GATE_LIVES;
 use crate::world::worklists::partition_of_row;
 use crate::world::{InFlight, Judged, Process, World};
+
+const LAYOUT_CHANGED: &str = "the sender has adopted another layout since it made the message";
 
 /// A gate may be this much shorter in true time, in percent, because the collector's clock drifts.
 const GATE_DRIFT_PERCENT: u64 = 5;
@@ -119,7 +123,7 @@ impl World {
         self.check_dropped_bodies(monitor, member);
         let of = &mut self.members[member];
         for vote in std::mem::take(&mut of.disk.new_votes) {
-            monitor.report(self.now_us, Promise::VotesKept, vote.check(member));
+            monitor.judge(self.now_us, Promise::VotesKept, vote.check(member));
             if let (Some((place, n)), Process::Up(node)) = (vote.repair(), &of.process) {
                 let found = self.rules.registers[member].check_repair(node.layout(), of.id, &place, n);
                 monitor.report(self.now_us, Promise::RegistersCopied, found);
@@ -158,7 +162,7 @@ impl World {
     /// Checks the answer to a round that has asked for so many homes.
     pub(crate) fn check_commits(&self, monitor: &mut Monitor, request: RequestId, needed: usize) {
         let found = self.rules.votes.check_answer(request, needed);
-        monitor.report(self.now_us, Promise::SyncedAcks, found);
+        monitor.judge(self.now_us, Promise::SyncedAcks, found);
     }
 
     /// Notes a message that reaches a member.
@@ -197,9 +201,12 @@ impl World {
 
     /// Checks a member that says that it has refilled its lost disk. After a rollback, the operator may give up a refill.
     pub(crate) fn check_refill(&self, monitor: &mut Monitor, member: usize) {
-        if let Process::Up(node) = &self.members[member].process
-            && !self.plan.uses(Feature::Rollback)
-        {
+        if self.plan.uses(Feature::Rollback) {
+            monitor.decline(
+                Promise::RefillComplete,
+                "the operator may give up a refill after a rollback",
+            );
+        } else if let Process::Up(node) = &self.members[member].process {
             let copies = Vec::from_iter(node.registry().buckets().map(|bucket| bucket.settings.copies()));
             let found = self.rules.fills[member].check_refill(node.layout(), self.ids[member], &copies);
             monitor.report(self.now_us, Promise::RefillComplete, found);
@@ -212,8 +219,9 @@ impl World {
         let Process::Up(node) = &of.process else { return };
         let (now_us, layout, rules) = (self.now_us, node.layout(), &mut self.rules);
         rules.repairs.note_sent(from, &sent.message);
-        let found = (self.ids.get(to)).and_then(|to| rules.refusals[from].check_sent(of.id, *to, &sent.message));
-        monitor.report(now_us, Promise::RefusalsHeeded, found);
+        let found =
+            (self.ids.get(to).ok_or(NoCase)).and_then(|to| rules.refusals[from].check_sent(of.id, *to, &sent.message));
+        monitor.judge(now_us, Promise::RefusalsHeeded, found);
         if let Message::Round { op, ask } = &sent.message
             && let RoundRequest::Copy(cursor) = &**ask
         {
@@ -223,27 +231,30 @@ impl World {
         let is_current = (sent.header.era, sent.header.epoch) == (layout.stamp().era, layout.epoch());
         match &sent.message {
             Message::Round { op, ask } if is_current => {
-                monitor.report(now_us, Promise::MajorityVoted, rules.votes.check_request(layout, ask));
+                monitor.judge(now_us, Promise::MajorityVoted, rules.votes.check_request(layout, ask));
                 if let RoundRequest::Accept(round, proposal) = &**ask {
                     rules.votes.note_accept(from, *op, round);
-                    monitor.report(
+                    monitor.judge(
                         now_us,
                         Promise::ReceiptsKept,
                         rules.votes.check_receipts(layout, round, proposal),
                     );
                 }
             }
+            Message::Round { ask, .. } if matches!(**ask, RoundRequest::Accept(..) | RoundRequest::Commit(..)) => {
+                monitor.decline(Promise::MajorityVoted, LAYOUT_CHANGED)
+            }
             Message::RoundReply {
                 op,
                 result: Ok(RoundReply::Stored),
-            } => monitor.report(now_us, Promise::VotesSynced, rules.votes.check_stored(of.id, to, *op)),
+            } => monitor.judge(now_us, Promise::VotesSynced, rules.votes.check_stored(of.id, to, *op)),
             Message::Layout { op, ask } => match &**ask {
                 LayoutRequest::Digests(space, _) => {
                     rules.fills[from].note_question(layout.stamp(), self.ids[to], *space)
                 }
                 LayoutRequest::Prepare(ballot) => rules.choices.note_prepare(from, *op, *ballot),
                 LayoutRequest::Accept(ballot, next) => {
-                    monitor.report(
+                    monitor.judge(
                         now_us,
                         Promise::ProposalContinued,
                         rules.choices.check_proposal(from, *ballot, next),
@@ -254,10 +265,14 @@ impl World {
             Message::LayoutReply {
                 result: Ok(LayoutReply::Report(report)),
                 ..
-            } if is_current && report.is_filled && layout.is_joint() => {
+            } if report.is_filled && layout.is_joint() => {
                 let copies = Vec::from_iter(report.copies.iter().map(|n| (*n).into()));
-                if let Some((promise, what)) = rules.fills[from].check_new_home(layout, of.id, &copies) {
-                    monitor.violated(now_us, promise, what);
+                for (promise, found) in rules.fills[from].check_new_home(layout, of.id, &copies) {
+                    monitor.judge(
+                        now_us,
+                        promise,
+                        is_current.then_some(found).ok_or(Declined(LAYOUT_CHANGED)),
+                    );
                 }
             }
             Message::GcReply {
@@ -293,8 +308,12 @@ impl World {
                 let is_other = |member: &usize| *member != from && layout.role(self.ids[*member]).is_some();
                 let others = Vec::from_iter((0..self.ids.len()).filter(is_other));
                 monitor.coverage.note(Situation::GatesJudged);
-                monitor.report(now_us, Promise::GateHeld, rules.gates.check_order(from, ask, &others));
+                monitor.judge(now_us, Promise::GateHeld, rules.gates.check_order(from, ask, &others));
             }
+            Message::GcRequest {
+                ask: GcRequest::Erase(_) | GcRequest::Remove(_),
+                ..
+            } => monitor.decline(Promise::GateHeld, LAYOUT_CHANGED),
             Message::GcRequest { ask, .. } => rules.gates.note_question(now_us, from, ask),
             _ => {}
         }
@@ -331,9 +350,8 @@ impl World {
                     monitor.hint_settled(self.now_us, &change, NodeIx(home));
                 }
             }
-            if let Some(found) = self.begun_by_a_wrong_clock(monitor, member, cause, &change) {
-                monitor.violated(self.now_us, Promise::RightClockFirst, found);
-            }
+            let judgement = self.begun_by_a_wrong_clock(monitor, member, cause, &change);
+            monitor.judge(self.now_us, Promise::RightClockFirst, judgement);
             if !monitor.has_real_jobs {
                 monitor.row_written(self.now_us, NodeIx(member), actor, cause, &change);
             } else if let Some(watched) = &mut monitor.watched_rows {
@@ -366,8 +384,10 @@ impl World {
 
     /// Checks a message that a member or the gateway sends.
     pub(crate) fn check_sent(&mut self, monitor: &mut Monitor, from: usize, to: usize, envelope: &Envelope) {
-        let found = dots::check_message(&monitor.truth, envelope);
-        monitor.report(self.now_us, Promise::OneDotOneValue, found);
+        if let Message::Write(_) | Message::ListReply { .. } | Message::ReadReply { .. } = envelope.message {
+            let found = dots::check_message(&monitor.truth, envelope);
+            monitor.report(self.now_us, Promise::OneDotOneValue, found);
+        }
         self.check_put_message(monitor, from, to, envelope);
         self.check_rules_of_message(monitor, from, to, envelope);
         self.check_evidence(monitor, from, to, &envelope.message);
@@ -388,7 +408,9 @@ impl World {
         if let Some(asked) = in_flight.filter(|_| !is_garbage) {
             self.check_service(monitor, &asked, answer);
         }
-        if self.is_calm() && !is_garbage {
+        if self.is_calm() && is_garbage {
+            monitor.decline(Promise::ChangesUnnoticed, "the chunk was collected");
+        } else if self.is_calm() {
             monitor.report(
                 self.now_us,
                 Promise::ChangesUnnoticed,
@@ -404,12 +426,22 @@ impl World {
             && let Some((write, w)) = in_flight.and_then(|at| at.write)
         {
             self.check_ack(monitor, write, w, outcome);
+            let layout = monitor.truth.layout_of(outcome).unwrap_or(&self.layout);
             // A write waits for a second zone for half of its time. Clocks drift, so the check leaves a margin.
-            if in_flight.is_some_and(|at| self.now_us < at.arrival_us + u64::from(at.deadline_ms) * 490) {
-                let (truth, layout) = (&monitor.truth, monitor.truth.layout_of(outcome).unwrap_or(&self.layout));
-                let found = hosts::check_zones(truth, truth.write(write).key, outcome, w, layout);
-                monitor.report(self.now_us, Promise::SyncedAcks, found);
-            }
+            let judgement = if layout.settings().zones.rule == ZoneRule::Ignored {
+                Err(NoCase)
+            } else if in_flight.is_some_and(|at| self.now_us < at.arrival_us + u64::from(at.deadline_ms) * 490) {
+                Ok(hosts::check_zones(
+                    &monitor.truth,
+                    monitor.truth.write(write).key,
+                    outcome,
+                    w,
+                    layout,
+                ))
+            } else {
+                Err(Declined("the write has waited long enough for a second zone"))
+            };
+            monitor.judge(self.now_us, Promise::SyncedAcks, judgement);
         }
     }
 

@@ -353,8 +353,8 @@ fn a_write_may_be_refused_only_where_too_few_hosts_are_reached() {
     };
     let layout = Layout::of_disks(HOMES.into_iter().zip(["a", "a", "b"]).map(member).collect(), 2);
     let check = |down| hosts::check_refusal(&layout, HOMES[0], |node| node != down, 2);
-    assert_eq!(check(HOMES[2]), None);
-    assert!(check(HOMES[1]).is_some());
+    assert_eq!(check(HOMES[2]), Ok(None));
+    assert!(matches!(check(HOMES[1]), Ok(Some(_))));
 }
 
 fn list(prefix: &str, delimiter: &str, after: &str) -> List {

@@ -220,7 +220,7 @@ fn old_garbage_does_not_make_the_next_sweep_ask_about_younger_chunks() {
     assert!(with_one[0] <= 400, "two further holders ask two homes about each part");
 }
 
-/// Seeds 10000461 and 10000545. There are too many chunks to list them for another look.
+/// There are too many chunks to list them for another look.
 #[test]
 fn a_collector_that_holds_only_the_first_chunk_of_a_part_leaves_the_notes_of_the_second() {
     let layout = Layout::new((1..=4).map(member).collect(), 2);

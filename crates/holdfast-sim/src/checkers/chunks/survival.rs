@@ -14,6 +14,8 @@ use crate::checkers::garbage::names;
 use crate::checkers::records::hosts::HOSTS_OF_RAISED_DEFAULT;
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::Declined;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
 use crate::plan::most_on_one_host;
@@ -27,13 +29,14 @@ use crate::world::{InFlight, PATIENT_DEADLINE_MS, Process, World};
 
 impl World {
     /// Checks a member that calls a chunk lost. No member of its layout may have had a copy during the whole read.
-    fn check_copies_lost(&self, asked: &InFlight, id: ChunkId, holders: MachineSet) -> Option<String> {
-        let of = (self.members.get(asked.member)).filter(|of| of.adopted_us < asked.arrival_us)?;
+    fn check_copies_lost(&self, asked: &InFlight, id: ChunkId, holders: MachineSet) -> Judgement {
+        let of = (self.members.get(asked.member)).filter(|of| of.adopted_us < asked.arrival_us);
+        let of = of.ok_or(Declined("the layout by which the read has gone is not known"))?;
         let layout = of.layout.as_ref().unwrap_or(&self.layout);
         let is_member = |holder: usize| layout.serving().any(|member| member.id == self.ids[holder]);
-        let holder = (self.holders_of_copy(id).iter()).find(|holder| holders.has(*holder) && is_member(*holder))?;
+        let holder = (self.holders_of_copy(id).iter()).find(|holder| holders.has(*holder) && is_member(*holder));
         let (member, chunk) = (asked.member, trace_text::chunk(id));
-        Some(format!("n{member} says that {chunk} is lost, but n{holder} has a copy"))
+        Ok(holder.map(|holder| format!("n{member} says that {chunk} is lost, but n{holder} has a copy")))
     }
 
     pub(crate) fn begin_chunk_request(&self, monitor: &mut Monitor, request: &ClientRequest) -> Option<ChunkRequest> {
@@ -59,13 +62,23 @@ impl World {
     /// Checks the answer to a request for a chunk. Returns whether the request may fail because the chunk is garbage.
     pub(crate) fn check_chunk_answer(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) -> bool {
         match (asked.chunk, answer) {
-            (Some(ChunkRequest::Write { id, .. }), Answer::ChunkWritten) => self.chunk_acknowledged(monitor, asked, id),
+            (Some(ChunkRequest::Write { id, .. }), Answer::ChunkWritten) => {
+                monitor.kept(Promise::ChunksWritable);
+                self.chunk_acknowledged(monitor, asked, id);
+            }
+            (Some(ChunkRequest::Read { .. }), Answer::ChunkRead(_)) => monitor.kept(Promise::SurvivorsFound),
             (Some(ChunkRequest::Write { id, deadline_ms }), Answer::WriteFailed(error)) => {
                 let chunk = &monitor.chunks.by_id[&id];
-                if deadline_ms >= PATIENT_DEADLINE_MS
-                    && error.fault != WriteFault::CommitDeadlinePassed
-                    && self.has_reached_w_nodes(asked, chunk)
-                {
+                if error.fault == WriteFault::CommitDeadlinePassed {
+                    return false;
+                } else if deadline_ms < PATIENT_DEADLINE_MS {
+                    monitor.decline(Promise::ChunksWritable, "the deadline is too short to try all members");
+                } else if self.is_gateway(asked.member) || self.layout.is_joint() {
+                    monitor.decline(
+                        Promise::ChunksWritable,
+                        "the coordinator is not known, or the layout is joint",
+                    );
+                } else if self.has_reached_w_nodes(asked, chunk) {
                     let (member, chunk) = (asked.member, trace_text::chunk(id));
                     let what = format!("n{member} reaches W nodes, but fails to write {chunk}: {error:?}");
                     monitor.violated(self.now_us, Promise::ChunksWritable, what);
@@ -78,8 +91,9 @@ impl World {
                 if *fault == ReadFault::Lost {
                     let found =
                         was_acked.then(|| format!("n{} says that {} is lost", asked.member, trace_text::chunk(id)));
-                    let found = found.or_else(|| self.check_copies_lost(asked, id, holders));
-                    monitor.report(self.now_us, Promise::SurvivorsFound, found);
+                    let judgement =
+                        found.map_or_else(|| self.check_copies_lost(asked, id, holders), |what| Ok(Some(what)));
+                    monitor.judge(self.now_us, Promise::SurvivorsFound, judgement);
                 }
             }
             _ => {}
@@ -103,7 +117,7 @@ impl World {
                 && of.adopted_us < asked.arrival_us
                 && of.layout.as_ref().is_some_and(|own| own.stamp() == self.layout.stamp())
         };
-        if self.is_gateway(asked.member) || self.layout.is_joint() || !is_good(asked.member) {
+        if !is_good(asked.member) {
             return false;
         }
         let copies = chunk.settings.copies();
@@ -168,6 +182,12 @@ impl World {
         let is_single = found.is_some() && layouts().any(accepts);
         chunk.losses_owed = Some(if is_single { 0 } else { losses });
         monitor.chunks.acked.push(id);
+        if !is_placement_known {
+            monitor.decline(
+                Promise::ChunksSurvive,
+                "the placement may have changed, so hosts and zones are not judged",
+            );
+        }
         self.note_chunk_beside_witness(monitor, &held);
         let excuse = is_single.then_some(Exemption::SingleCopyAccepted);
         monitor.report_unless(self.now_us, Promise::ChunksSurvive, found, excuse);
@@ -193,6 +213,7 @@ impl World {
     pub(crate) fn check_new_pieces(&mut self, monitor: &mut Monitor, member: usize) {
         for (id, body) in self.members[member].disk.take_new_pieces() {
             let Some(chunk) = monitor.chunks.by_id.get_mut(&id) else {
+                monitor.decline(Promise::PiecesRight, "the write of the chunk was not seen");
                 continue;
             };
             if body.piece != Piece::Copy {
@@ -237,10 +258,17 @@ impl World {
     pub(crate) fn check_departures(&mut self, monitor: &mut Monitor, before: &Layout) {
         for of in &mut self.members {
             // A leaving member that is no old home is forgotten by the very layout that removes it.
+            let was_removed = of.was_removed;
             of.was_removed |= match self.layout.role(of.id) {
                 Some(role) => role == MemberRole::Gone,
                 None => of.removal_based_on == Some(before.stamp()),
             };
+            if of.was_removed && !was_removed && self.layout.role(of.id).is_none() {
+                monitor.decline(
+                    Promise::ChunksSurvive,
+                    "a member that has left may have been removed, so it owes no pieces",
+                );
+            }
         }
         if before
             .members()

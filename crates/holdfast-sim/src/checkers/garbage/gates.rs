@@ -11,6 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::types::garbage::{GcRequest, HintsHeld};
 use holdfast_core::types::ids::{PartId, Partition};
 
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::Declined;
+
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Garbage {
     /// A tombstone, by its row key.
@@ -119,13 +122,12 @@ impl Gates {
     }
 
     /// Checks a collector's order to erase tombstones or remove chunks against the answers of the other members.
-    #[must_use]
-    pub fn check_order(&self, collector: usize, ask: &GcRequest, others: &[usize]) -> Option<String> {
+    pub fn check_order(&self, collector: usize, ask: &GcRequest, others: &[usize]) -> Judgement {
         let unclear_member = |asked_us: u64, partition| {
             let clear_from_us = |member| self.clear_from_us.get(&(collector, member, partition));
             others.iter().find(|member| clear_from_us(**member) < Some(&asked_us))
         };
-        let (what, partition, member) = match ask {
+        let unclear = match ask {
             GcRequest::Erase(erased) => erased.iter().find_map(|one| {
                 let asked = self.asked_us.get(&(collector, Garbage::Tombstone(one.place.row_key())));
                 let member = unclear_member(asked.map_or(u64::MAX, |(at_us, _)| *at_us), one.place.partition)?;
@@ -137,6 +139,9 @@ impl Gates {
             }),
             GcRequest::Remove(ranges) => {
                 let mut judged = ranges.iter().filter(|range| !self.replaced.contains(&range.part));
+                if judged.clone().next().is_none() {
+                    return Err(Declined("replaced bodies may go despite hints (rule X1)"));
+                }
                 judged.find_map(|range| {
                     let &(asked_us, partition) = self.asked_us.get(&(collector, Garbage::Part(range.part)))?;
                     Some((
@@ -147,9 +152,11 @@ impl Gates {
                 })
             }
             _ => None,
-        }?;
-        Some(format!(
-            "n{collector} deletes {what}, but n{member} did not run without hints of {partition:?} for a whole gate"
-        ))
+        };
+        Ok(unclear.map(|(what, partition, member)| {
+            format!(
+                "n{collector} deletes {what}, but n{member} did not run without hints of {partition:?} for a whole gate"
+            )
+        }))
     }
 }

@@ -15,6 +15,8 @@ use holdfast_core::wire::round_message::Proposal;
 use holdfast_store::MemoryStore;
 
 use crate::checkers::garbage::forgotten::upload_key_of;
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::Declined;
 
 /// A part, with the space and the key of a row that names it.
 type Name = (PartId, Space, Vec<u8>);
@@ -28,19 +30,19 @@ impl Questions {
         self.0.entry(question).or_insert_with(|| names(disk, asked));
     }
 
-    #[must_use]
-    pub fn check_answer(&self, question: (usize, usize, OpId), disk: &MemoryStore, named: &[PartId]) -> Option<String> {
-        let before = self.0.get(&question)?;
+    pub fn check_answer(&self, question: (usize, usize, OpId), disk: &MemoryStore, named: &[PartId]) -> Judgement {
+        let before = self.0.get(&question).ok_or(Declined("the question was not seen"))?;
         let omitted = before
             .iter()
             .map(|(part, ..)| *part)
             .filter(|part| !named.contains(part));
         let now = names(disk, &omitted.collect());
-        let (part, space, _) = before.intersection(&now).next()?;
-        Some(format!(
-            "n{} denies that it names {part:?}, but a row of {space:?} does",
-            question.0
-        ))
+        Ok(before.intersection(&now).next().map(|(part, space, _)| {
+            format!(
+                "n{} denies that it names {part:?}, but a row of {space:?} does",
+                question.0
+            )
+        }))
     }
 }
 

@@ -22,6 +22,8 @@ impl World {
                 let chunk = monitor.chunks.by_id.entry(*id);
                 chunk.and_modify(|chunk| chunk.is_collected = true);
             }
+            // The core has checked each removal before, and a refusal comes as a notice.
+            monitor.kept(Promise::NoDeletionRefused);
             chunks.retain(|chunk| !self.is_handed_over(member, *chunk));
             self.check_removal(monitor, chunks);
         }

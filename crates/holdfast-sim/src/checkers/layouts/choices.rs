@@ -10,6 +10,8 @@ use holdfast_core::layout::Layout;
 use holdfast_core::types::paxos::Ballot;
 use holdfast_core::wire::message::OpId;
 
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::{Declined, NoCase};
 use crate::trace_text;
 
 /// The messages of all choices of layouts. No ballot is issued twice, so ballots tell the choices apart.
@@ -36,11 +38,15 @@ impl Choices {
     }
 
     /// Checks the first message with a proposal. The proposer's own vote is no message, and may have a still higher ballot.
-    pub fn check_proposal(&mut self, proposer: usize, ballot: Ballot, layout: &Arc<Layout>) -> Option<String> {
+    pub fn check_proposal(&mut self, proposer: usize, ballot: Ballot, layout: &Arc<Layout>) -> Judgement {
         if self.proposed.insert(ballot, layout.clone()).is_some() {
-            return None;
+            return Err(NoCase);
         }
-        let reported = *self.reported.get(&ballot).filter(|reported| **reported < ballot)?;
+        let reported = *self
+            .reported
+            .get(&ballot)
+            .filter(|reported| **reported < ballot)
+            .ok_or(NoCase)?;
         // The proposer may have sent an earlier proposal only to itself.
         let is_unseen = |own: &Ballot| (reported..ballot).contains(own) && !self.proposed.contains_key(own);
         if self
@@ -48,14 +54,16 @@ impl Choices {
             .iter()
             .any(|((of, _), own)| *of == proposer && is_unseen(own))
         {
-            return None;
+            return Err(Declined(
+                "the proposer may have sent an earlier proposal only to itself",
+            ));
         }
         let mut candidates = self.proposed.range(reported..ballot);
-        (!candidates.any(|(_, earlier)| earlier == layout)).then(|| {
+        Ok((!candidates.any(|(_, earlier)| earlier == layout)).then(|| {
             format!(
                 "{} is proposed, although a voter has accepted another",
                 trace_text::layout(layout)
             )
-        })
+        }))
     }
 }

@@ -41,12 +41,14 @@ impl Fills {
     /// Checks a member that reports itself filled in a joint layout, for buckets with these numbers of copies. Enough
     /// sources must have sent their last page, and enough must have been asked for every space.
     #[must_use]
-    pub fn check_new_home(&self, layout: &Layout, node: NodeId, copies: &[Copies]) -> Option<(Promise, String)> {
+    pub fn check_new_home(&self, layout: &Layout, node: NodeId, copies: &[Copies]) -> [(Promise, Option<String>); 2] {
         let is_new = |old: &[NodeId], new: &[NodeId]| new.contains(&node) && !old.contains(&node);
         let is_whole = |source: &Source| FILLED_SPACES.iter().all(|space| source.asked_spaces.contains(space));
-        let check =
-            |promise, counts: fn(&Source) -> bool| Some((promise, self.check(layout, node, copies, is_new, counts)?));
-        check(Promise::FilledFirst, |source| source.is_copied).or_else(|| check(Promise::AllSpacesFilled, is_whole))
+        let check = |promise, counts: fn(&Source) -> bool| (promise, self.check(layout, node, copies, is_new, counts));
+        [
+            check(Promise::FilledFirst, |source| source.is_copied),
+            check(Promise::AllSpacesFilled, is_whole),
+        ]
     }
 
     /// Checks a member that ends the refill of its lost disk.

@@ -20,6 +20,7 @@ use holdfast_core::wire::piece_message::PieceRequest;
 
 use crate::checkers::layouts::epochs;
 use crate::coverage::Situation;
+use crate::judgements::Unjudged::{Declined, NoCase};
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::truth::n_of_any;
@@ -65,10 +66,16 @@ impl World {
             return;
         };
         let (stamp, stage) = (node.layout().stamp(), node.move_progress().0);
+        // A layout with a witness handles pieces, even in a run without erasure codes.
+        let is_coded = node.layout().handles_pieces() && self.has_codes();
         let known = self.rules.handovers[member].take().filter(|known| known.stamp == stamp);
         if stage == HandoverStage::Done {
-            let found = known.and_then(|known| self.find_unoffered(monitor, member, &known));
-            return monitor.report(self.now_us, Promise::HandedOver, found);
+            let judgement = match known {
+                None => Err(NoCase),
+                Some(_) if is_coded => Err(Declined("the handover is of coded chunks")),
+                Some(known) => Ok(self.find_unoffered(monitor, member, &known)),
+            };
+            return monitor.judge(self.now_us, Promise::HandedOver, judgement);
         }
         let reaches_chunks = stage == HandoverStage::Chunks && known.as_ref().is_none_or(|known| known.stage < stage);
         if reaches_chunks {
@@ -85,9 +92,7 @@ impl World {
     fn find_unoffered(&self, monitor: &mut Monitor, member: usize, handover: &Handover) -> Option<String> {
         let (of, node) = (&self.members[member], self.node_of(member)?);
         let (layout, registry) = (node.layout(), node.registry());
-        // A layout with a witness handles pieces, even in a run without erasure codes.
-        let mut offers = (handover.offers.iter()).filter(|_| !layout.handles_pieces() || !self.has_codes());
-        offers.find_map(|(chunk, offered)| {
+        handover.offers.iter().find_map(|(chunk, offered)| {
             let header = of
                 .disk
                 .chunk_header(*chunk)
@@ -124,8 +129,9 @@ impl World {
         let (touched, dropped) = (disk.touched_bodies.take(), std::mem::take(&mut disk.dropped_bodies));
         if let Some(stamp) = stamp.filter(|stamp| *stamp != LayoutStamp::FOUNDING) {
             (disk.bodies_touched_in).extend(touched.into_iter().map(|key| (key, stamp)));
-            let found = dropped.iter().find_map(|key| self.find_unread(member, key));
-            monitor.report(self.now_us, Promise::HandedOver, found);
+            for key in &dropped {
+                monitor.report(self.now_us, Promise::HandedOver, self.find_unread(member, key));
+            }
         }
     }
 

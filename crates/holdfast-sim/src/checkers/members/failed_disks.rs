@@ -103,6 +103,12 @@ impl World {
         let Some(healed_us) = self.healed_us.filter(|_| self.members[victim].is_dead) else {
             return;
         };
+        if self.plan.erasure.is_some() && self.members[victim].failed_run.is_some() {
+            monitor.decline(
+                Promise::FailedDiskReplaced,
+                "codes give the autopilot further reasons to wait",
+            );
+        }
         if !self.awaits_replacement() || self.now_us < healed_us + REPLACED_WITHIN_US {
             return self.revive_if_awaited();
         }
@@ -136,7 +142,8 @@ impl World {
         monitor.coverage.note(Situation::AutopilotRemovals);
         let beside = spares_beside(before, dead);
         if beside.iter().any(|spare| self.layout.is_serving(*spare)) {
-            return monitor.coverage.note(Situation::ReplacedOnHost);
+            monitor.coverage.note(Situation::ReplacedOnHost);
+            return monitor.kept(Promise::FailedDiskReplaced);
         }
         let number_of = |node| self.number_of(node).expect("members are machines");
         let is_known = |spare| {
@@ -146,7 +153,14 @@ impl World {
                 good_since_us.is_some_and(|since_us| since_us.max(connected_us) + SPARE_KNOWN_US <= self.now_us)
             })
         };
-        if beside.into_iter().any(is_known) {
+        if beside.is_empty() {
+            monitor.kept(Promise::FailedDiskReplaced);
+        } else if !beside.into_iter().any(is_known) {
+            monitor.decline(
+                Promise::FailedDiskReplaced,
+                "the autopilot may not know the spare of the host",
+            );
+        } else {
             let what = format!("the autopilot replaces {dead}, but not by the spare of its host");
             monitor.violated(self.now_us, Promise::FailedDiskReplaced, what);
         }
@@ -163,7 +177,12 @@ impl World {
 
     /// A member has just begun to see a node as stopped on purpose.
     pub(crate) fn check_seen_stopped(&self, monitor: &mut Monitor, member: usize, node: NodeId) {
-        let found = self.check_goodbye(member, node);
-        monitor.report(self.now_us, Promise::FailedDiskReplaced, found);
+        if self.members.iter().any(|of| of.id == node && of.failed_run.is_some()) {
+            monitor.report(
+                self.now_us,
+                Promise::FailedDiskReplaced,
+                self.check_goodbye(member, node),
+            );
+        }
     }
 }

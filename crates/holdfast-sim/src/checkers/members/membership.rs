@@ -15,6 +15,8 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::state::MemberState;
 
 use crate::exemptions::Exemption;
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::NoCase;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::world::reach::{Isolations, MemberPair};
@@ -43,22 +45,24 @@ pub fn check_verdict(now_us: u64, pair: &MemberPair) -> Option<String> {
 }
 
 /// The observer sees the other as down.
-#[must_use]
-pub fn check_held_down(now_us: u64, pair: &MemberPair) -> Option<String> {
+pub fn check_held_down(now_us: u64, pair: &MemberPair) -> Judgement {
     let (observer, of) = pair.names;
     let held_down = pair.state.is_some_and(MemberState::is_down);
-    (held_down && lasts(pair.good_since_us, now_us, FOUND_WITHIN_US))
-        .then(|| format!("n{observer} still sees n{of} as down, which has long been healthy"))
+    if !lasts(pair.good_since_us, now_us, FOUND_WITHIN_US) {
+        return Err(NoCase);
+    }
+    Ok(held_down.then(|| format!("n{observer} still sees n{of} as down, which has long been healthy")))
 }
 
 /// The observed member is dead.
-#[must_use]
-pub fn check_dead(now_us: u64, pair: &MemberPair) -> Option<String> {
+pub fn check_dead(now_us: u64, pair: &MemberPair) -> Judgement {
     let (observer, of) = pair.names;
     let noticed = pair.state.is_none_or(MemberState::is_down);
     let is_long = lasts(pair.dead_since_us, now_us, DEAD_WITHIN_US);
-    (!noticed && is_long && lasts(pair.observer_runs_since_us, now_us, DEAD_WITHIN_US))
-        .then(|| format!("n{observer} sees n{of} as {:?}, but it has long been dead", pair.state))
+    if !is_long || !lasts(pair.observer_runs_since_us, now_us, DEAD_WITHIN_US) {
+        return Err(NoCase);
+    }
+    Ok((!noticed).then(|| format!("n{observer} sees n{of} as {:?}, but it has long been dead", pair.state)))
 }
 
 impl Isolations {
@@ -103,8 +107,10 @@ impl World {
     pub(crate) fn check_pairs(&self, monitor: &mut Monitor) {
         for pair in self.pairs() {
             let found = check_held_down(self.now_us, &pair);
-            monitor.report(self.now_us, Promise::HealthySeenUp, found);
-            let found = check_dead(self.now_us, &pair);
+            monitor.judge(self.now_us, Promise::HealthySeenUp, found);
+            let Ok(found) = check_dead(self.now_us, &pair) else {
+                continue;
+            };
             let excuse = found.as_ref().and_then(|_| self.excuse_for_unnoticed_death(&pair));
             monitor.report_unless(self.now_us, Promise::DeadSeenDown, found, excuse);
         }
@@ -194,10 +200,9 @@ impl World {
             let of = &self.members[observer];
             let Process::Up(node) = &of.process else { continue };
             let views = node.members(of.clock.read(self.now_us));
-            if !views.iter().any(|view| view.node == id && view.maintenance.is_some()) {
-                let what = format!("n{observer} does not know that n{member} is in maintenance");
-                monitor.violated(self.now_us, Promise::FactsSpread, what);
-            }
+            let is_known = views.iter().any(|view| view.node == id && view.maintenance.is_some());
+            let found = (!is_known).then(|| format!("n{observer} does not know that n{member} is in maintenance"));
+            monitor.report(self.now_us, Promise::FactsSpread, found);
         }
     }
 }

@@ -43,7 +43,11 @@ impl World {
             monitor.coverage.note(Situation::HintReadsJudged);
             let id = self.ids[holder];
             let is_named = got.clocks.iter().any(|(node, _)| *node == id) || got.holders_unheard.contains(&id);
-            if !is_named && !self.is_unreadable(holder, place, read.begun_us) {
+            if is_named {
+                monitor.kept(Promise::HintsRead);
+            } else if self.is_unreadable(holder, place, read.begun_us) {
+                monitor.decline(Promise::HintsRead, "the hint may be unreadable");
+            } else {
                 let (request, key) = (read.request.request, &place.key);
                 let what = format!("n{reader} answers {request} of {key:?} without the hint on n{holder}");
                 monitor.violated(self.now_us, Promise::HintsRead, what);

@@ -12,6 +12,8 @@ use holdfast_core::wire::format::hint::decode_hint;
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::message::{Message, OpId, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind};
 
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::{Declined, NoCase};
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::truth::n_of_any;
@@ -48,13 +50,16 @@ impl World {
             }
         }
         if asked.walk.kind != WalkKind::Records {
-            return;
+            return monitor.decline(Promise::ScansComplete, "the scan is of versions");
         }
         for (cursor, scan) in asked.shards.iter().zip(scans) {
             let (rows, end) = match (scan, &cursor.known) {
                 (ShardRows::Rows { rows, end }, _) => (rows.as_slice(), end),
                 (ShardRows::Same, Some((end, NO_ROWS))) => (&[][..], end),
-                _ => continue,
+                _ => {
+                    monitor.decline(Promise::ScansComplete, "the reply has no rows, but confirms a digest");
+                    continue;
+                }
             };
             // A common prefix needs only its first live key.
             let ShardWalk { prefix, delimiter, .. } = &asked.walk;
@@ -64,8 +69,8 @@ impl World {
                     && rows.binary_search_by(|(shown, _)| shown.as_str().cmp(key)).is_err()
             };
             let found = self.find_live_key(from, asked, cursor, is_omitted);
-            let found = found.map(|key| format!("n{from} omits {key:?} from its scan of {cursor:?}"));
-            monitor.report(self.now_us, Promise::ScansComplete, found);
+            let found = found.map(|key| key.map(|key| format!("n{from} omits {key:?} from its scan of {cursor:?}")));
+            monitor.judge(self.now_us, Promise::ScansComplete, found);
         }
     }
 
@@ -76,10 +81,15 @@ impl World {
         asked: &AskedWalk,
         cursor: &ShardCursor,
         is_wanted: impl Fn(&str) -> bool,
-    ) -> Option<String> {
+    ) -> Judgement {
         let (of, walk) = (&self.members[member], &asked.walk);
-        let Process::Up(node) = &of.process else { return None };
-        let copies = n_of_any(&node.registry(), walk.bucket).filter(|_| of.adopted_us < asked.since_us)?;
+        let Process::Up(node) = &of.process else {
+            return Err(NoCase);
+        };
+        if of.adopted_us >= asked.since_us {
+            return Err(Declined("the layout has changed during the scan"));
+        }
+        let copies = n_of_any(&node.registry(), walk.bucket).ok_or(Declined("the member does not know the bucket"))?;
         let is_home = node.layout().is_home(of.id, cursor.partition, copies);
         let space = if is_home { Space::Rows } else { Space::Hints };
         let row_key = |key: &str| seek_key(cursor.partition, walk.bucket, cursor.shard, key);
@@ -104,7 +114,7 @@ impl World {
             }
             Visit::Next
         });
-        found
+        Ok(found)
     }
 
     /// Notes a request of a listing that reaches a member.

@@ -73,6 +73,12 @@ impl AckedWrite {
         let is_young = read.begun_us < self.acked_us + HINTED_WITHIN_US;
         is_young.then_some(Exemption::ThirdCopyNotMade).or(self.hindrance)
     }
+
+    /// A simulated client retries with the settings of its first attempt, which may predate versioning and this write. A
+    /// front end reads the bucket anew for each request (rule B4).
+    fn is_visible_with(&self, settings: BucketSettings) -> bool {
+        self.place.version.is_null() || settings.versioning.has_versions()
+    }
 }
 
 /// What the world remembers in order to judge reads.
@@ -166,6 +172,11 @@ impl World {
                 if let Some(version) = version {
                     let place = Place::of(&get.settings, &get.key.key, self.layout.partition_bits());
                     self.check_holders_asked(monitor, reader, &open, &place.of_version(version), got);
+                } else {
+                    monitor.decline(
+                        Promise::HintsRead,
+                        "a get of the current version does not name all that it has read",
+                    );
                 }
                 let shown = match version {
                     Some(version) => Shown::Version(version, got.record.clone()),
@@ -302,11 +313,14 @@ impl World {
         let count = homes.len();
         homes.retain(|home| got.clocks.iter().all(|(node, _)| *node != self.ids[*home]));
         if count - homes.len() >= r {
-            return;
+            return monitor.kept(Promise::HomesFirst);
         }
         for home in homes {
             let excuse = match self.obstacle(reader, home, read.begun_us) {
-                Some(Obstacle::Unreachable) => continue,
+                Some(Obstacle::Unreachable) => {
+                    monitor.kept(Promise::HomesFirst);
+                    continue;
+                }
                 Some(Obstacle::StillHeldDown) => Some(Exemption::HomeStillHeldDown),
                 Some(Obstacle::Abstaining) => Some(Exemption::HomeAbstained),
                 _ if self.is_unreadable(home, place, read.begun_us) => Some(Exemption::HomeCopyUnreadable),
@@ -334,9 +348,12 @@ impl World {
         let has_answered = |member: &usize| got.clocks.iter().any(|(node, _)| *node == self.ids[*member]);
         let heard = Vec::from_iter(homes.iter().copied().filter(has_answered));
         let has_hint = |member: usize| self.has_had_hint(member, place, &got.preference_list, read.begun_us);
-        let has_other_homes = layout.is_joint() || of.adopted_us >= read.begun_us;
-        if heard.len() >= r || has_other_homes || is_one_machine(layout) || (0..self.members.len()).any(has_hint) {
+        if heard.len() >= r || is_one_machine(layout) || (0..self.members.len()).any(has_hint) {
             return;
+        } else if of.adopted_us >= read.begun_us {
+            return monitor.decline(Promise::AbsenceProven, "the layout has changed during the get");
+        } else if layout.is_joint() {
+            return monitor.decline(Promise::AbsenceProven, "the layout is joint");
         }
         monitor.coverage.note(Situation::AbsencesProven);
         let found = observers::check(&self.rules.sightings, &homes, &heard, read.begun_us);
@@ -360,9 +377,12 @@ impl World {
         let newest_first = writes.iter().rev().map(|at| &self.reads.writes[*at]);
         let mut owed = newest_first.filter(|write| write.acked_us < read.begun_us);
         let is_missing = |write: &&AckedWrite| self.is_missing(read, write, shown);
-        let Some(last) = owed.next().filter(is_missing) else {
-            return;
-        };
+        let Some(last) = owed.next() else { return };
+        if !last.is_visible_with(read.settings) {
+            return monitor.decline(Promise::ReadsCurrent, "the settings of the read predate versioning");
+        } else if !is_missing(&last) {
+            return monitor.kept(Promise::ReadsCurrent);
+        }
         self.report_missing(monitor, reader, read, last);
         if last.excuse_for_no_hint(read).is_some()
             && let Some(older) = owed
@@ -389,9 +409,7 @@ impl World {
 
     fn is_missing(&self, read: &OpenRequest, write: &AckedWrite, shown: &Shown) -> bool {
         let version = write.place.version;
-        // A simulated client retries with the settings of its first attempt, which may predate versioning and this
-        // write. A front end reads the bucket anew for each request (rule B4).
-        if !version.is_null() && !read.settings.versioning.has_versions() {
+        if !write.is_visible_with(read.settings) {
             return false;
         }
         let merged = || {

@@ -100,30 +100,7 @@ impl World {
                     == 2,
             )
         };
-        let is_intact = |of: usize| {
-            let disk = &self.members[of].disk;
-            disk.rotted.is_empty() && !disk.store.has_damaged_table
-        };
-        is_unseen && is_intact(member) && is_intact(peer) && is_shared() == Some(true)
-    }
-
-    /// Everything in a space of the holder's disk, as a possible difference.
-    fn held_by(&self, holder: usize, lacker: usize, space: Space) -> impl Iterator<Item = Difference> {
-        self.members[holder].disk.store.rows(space).flat_map(move |(key, row)| {
-            let dots = match space {
-                Space::Rows => decode_row(row).map_or(Vec::new(), |(_, record)| {
-                    record.siblings().iter().map(|sibling| Some(sibling.dot)).collect()
-                }),
-                _ => vec![None],
-            };
-            dots.into_iter().map(move |dot| Difference {
-                space,
-                key: key.to_vec(),
-                dot,
-                holder,
-                lacker,
-            })
-        })
+        is_unseen && is_shared() == Some(true)
     }
 
     fn note_differences(&mut self, pair: (usize, Goal, usize), stamp: LayoutStamp) {
@@ -132,20 +109,30 @@ impl World {
         if (known.open.get(&pair)).is_some_and(|(of, _)| *of == stamp || goal == Goal::CatchUp) {
             return;
         }
-        let further = match goal {
-            Goal::CatchUp => self.held_by(member, peer, Space::Rows),
-            Goal::Refill => self.held_by(peer, member, Space::Uploads),
-        };
-        let rows = self.held_by(peer, member, Space::Rows).chain(further);
-        let rows = Vec::from_iter(rows.filter(|row| self.differs(pair, row)));
+        let mut rows = Vec::new();
+        if self.is_intact(member) && self.is_intact(peer) {
+            rows = self.unequal_rows(peer, member, Space::Rows);
+            rows.extend(match goal {
+                Goal::CatchUp => self.unequal_rows(member, peer, Space::Rows),
+                Goal::Refill => self.unequal_rows(peer, member, Space::Uploads),
+            });
+            rows.retain(|row| self.differs(pair, row));
+        }
         self.rules.differences.open.insert(pair, (stamp, rows));
     }
 
     fn check_differences(&self, monitor: &mut Monitor, pair: (usize, Goal, usize), promise: Promise) {
         let ((member, _, peer), open) = (pair, self.rules.differences.open.get(&pair));
         let stamp = self.node_of(member).map(|node| node.layout().stamp());
-        let Some((_, rows)) = open.filter(|(of, rows)| Some(*of) == stamp && !rows.is_empty()) else {
-            return;
+        let rows = match open {
+            Some((of, _)) if Some(*of) != stamp => {
+                return monitor.decline(promise, "the layout has changed since the first comparison");
+            }
+            Some(_) if !self.is_intact(member) || !self.is_intact(peer) => {
+                return monitor.decline(promise, "a disk has had damage");
+            }
+            Some((_, rows)) if !rows.is_empty() => rows,
+            _ => return,
         };
         monitor.coverage.note(Situation::DifferencesJudged);
         let found = rows.iter().find(|row| self.differs(pair, row)).map(|row| {
@@ -176,10 +163,11 @@ impl World {
             }
             // A refill asks for all acceptor states once it has the peer's rows. In a joint layout, a fill does so too.
             Message::Round { ask, .. }
-                if is_filling
-                    && !node.layout().is_joint()
-                    && matches!(&**ask, RoundRequest::Copy(cursor) if cursor.only.is_none()) =>
+                if is_filling && matches!(&**ask, RoundRequest::Copy(cursor) if cursor.only.is_none()) =>
             {
+                if node.layout().is_joint() {
+                    return monitor.decline(Promise::RefillComplete, "the layout is joint");
+                }
                 self.check_differences(monitor, (from, Goal::Refill, to), Promise::RefillComplete);
             }
             _ => {}
@@ -207,5 +195,38 @@ impl World {
             let is_kept = |of, goal, peer: usize| of != member || goal == Goal::Refill || node.is_up(self.ids[peer]);
             (self.rules.differences.open).retain(|(of, goal, peer), _| is_kept(*of, *goal, *peer));
         }
+    }
+
+    fn is_intact(&self, member: usize) -> bool {
+        let disk = &self.members[member].disk;
+        disk.rotted.is_empty() && !disk.store.has_damaged_table
+    }
+
+    /// What may differ in a space of two disks. Both are read in the order of their keys, and only unequal rows are decoded.
+    fn unequal_rows(&self, holder: usize, lacker: usize, space: Space) -> Vec<Difference> {
+        let mut others = self.members[lacker].disk.store.rows(space).peekable();
+        let mut unequal = Vec::new();
+        for (key, row) in self.members[holder].disk.store.rows(space) {
+            while others.next_if(|(other, _)| *other < key).is_some() {}
+            let other = others.next_if(|(other, _)| *other == key).map(|(_, other)| other);
+            let difference = |dot| Difference {
+                space,
+                key: key.to_vec(),
+                dot,
+                holder,
+                lacker,
+            };
+            if space != Space::Rows {
+                unequal.extend(other.is_none().then(|| difference(None)));
+            } else if other != Some(row)
+                && let Ok((_, record)) = decode_row(row)
+            {
+                let other = other.and_then(|other| decode_row(other).ok());
+                let dots = record.siblings().iter().map(|sibling| sibling.dot);
+                let unseen = dots.filter(|dot| other.as_ref().is_none_or(|(_, other)| !other.context().covers(*dot)));
+                unequal.extend(unseen.map(|dot| difference(Some(dot))));
+            }
+        }
+        unequal
     }
 }

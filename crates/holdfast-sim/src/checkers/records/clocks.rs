@@ -12,6 +12,8 @@ use holdfast_core::gossip::{CLOCK_OFF_MS, MemberView};
 use holdfast_core::layout::Layout;
 use holdfast_core::types::ids::NodeId;
 
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::NoCase;
 use crate::monitor::Monitor;
 use crate::observation::{Cause, RowChange};
 use crate::promise::Promise;
@@ -98,15 +100,22 @@ impl World {
                 self.has_long_reached(member, *peer, since_us)
                     && self.members[*peer].struck_us + RECOVERED_US < since_us
             };
-            if of.clock.offset_ms.unsigned_abs() > FAR_OFF_MS
-                && matches!(&of.process, Process::Up(node) if node.clock_off_ms().is_none())
-                && self.present().iter().all(is_steady)
-            {
-                let what = format!(
-                    "n{member} has not noticed that its clock is off by {} ms",
-                    of.clock.offset_ms
+            let Process::Up(node) = &of.process else { continue };
+            if of.clock.offset_ms.unsigned_abs() <= FAR_OFF_MS {
+                continue;
+            }
+            if self.present().iter().all(is_steady) {
+                let off_ms = of.clock.offset_ms;
+                let found = node
+                    .clock_off_ms()
+                    .is_none()
+                    .then(|| format!("n{member} has not noticed that its clock is off by {off_ms} ms"));
+                monitor.report(self.now_us, Promise::RightClockFirst, found);
+            } else {
+                monitor.decline(
+                    Promise::RightClockFirst,
+                    "a fault may keep a member from comparing its clock",
                 );
-                monitor.violated(self.now_us, Promise::RightClockFirst, what);
             }
         }
     }
@@ -118,16 +127,18 @@ impl World {
         member: usize,
         cause: Cause,
         change: &RowChange,
-    ) -> Option<String> {
+    ) -> Judgement {
         let of = &self.members[member];
-        let Process::Up(node) = &of.process else { return None };
-        node.clock_off_ms()?;
+        let Process::Up(node) = &of.process else {
+            return Err(NoCase);
+        };
+        node.clock_off_ms().ok_or(NoCase)?;
         let by = match cause {
             Cause::Asked(_) => of.id,
             Cause::Handed(_, by) | Cause::Granted(by) => by,
-            Cause::Other => return None,
+            Cause::Other => return Err(NoCase),
         };
-        let homes = monitor.begun(node.actor(), node.layout(), change)?;
+        let homes = monitor.begun(node.actor(), node.layout(), change).ok_or(NoCase)?;
         let views = node.members(of.clock.read(self.now_us));
         let heard = counted_leads(of.id, node.layout(), &views);
         let others = views.iter().filter(|view| view.node != of.id && view.node != by);
@@ -135,6 +146,6 @@ impl World {
             .filter(|view| homes.contains(&view.node))
             .map(|view| HomeClock::new(view, node.is_up(view.node)))
             .collect();
-        check_begun(member, &heard, &others)
+        Ok(check_begun(member, &heard, &others))
     }
 }

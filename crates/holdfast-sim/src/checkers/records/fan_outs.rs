@@ -12,6 +12,9 @@ use holdfast_core::types::paxos::round_tick;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::message::{ReplicaWrite, WriteReceipt};
 
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::Declined;
+
 /// What a home must report to a write, judged by the copy that it held when the write arrived.
 pub struct DueReport {
     held: Context,
@@ -48,15 +51,17 @@ impl DueReport {
         })
     }
 
-    #[must_use]
-    pub fn check(&self, home: usize, receipt: &WriteReceipt) -> Option<String> {
+    pub fn check(&self, home: usize, receipt: &WriteReceipt) -> Judgement {
         let is_shown = receipt.beyond.as_ref().is_some_and(|shown| shown.includes(&self.held));
-        (receipt.context == self.merged && !is_shown).then(|| {
+        if receipt.context != self.merged {
+            return Err(Declined("the home has merged something else meanwhile"));
+        }
+        Ok((!is_shown).then(|| {
             format!(
                 "n{home} held {:?}, but shows a put only {:?}",
                 self.held, receipt.beyond
             )
-        })
+        }))
     }
 }
 
@@ -92,6 +97,8 @@ impl FanOut {
     #[must_use]
     pub fn check_next(&self, w: u8, next: &Context) -> Option<String> {
         let (mut known, mut heard) = (self.known.clone(), BTreeSet::new());
+        // The new dot covers the earlier ones of its coordinator, so a context with those proves no receipt taken.
+        known.add(next.highest_dot());
         for (at, (from, receipt)) in self.receipts.iter().enumerate() {
             let beyond = receipt.beyond.clone().unwrap_or_default();
             if !next.includes(&beyond) || receipt.higher.is_some_and(|tick| tick >= next.tick_max()) {

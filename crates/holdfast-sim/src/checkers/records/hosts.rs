@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::layout::{Layout, Member};
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::types::quorum::ZoneRule;
 use holdfast_core::wire::effect::Effect;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, PutOutcome, WriteError, WriteFault};
 
 use crate::coverage::Situation;
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::Declined;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
@@ -67,8 +68,7 @@ pub fn check_zones(truth: &Truth, key: KeyIx, outcome: &PutOutcome, w: u8, layou
         let is_awaited = |home: &NodeId| outcome.pending.contains(home) && !synced.contains(&zone(home));
         homes.iter().all(|home| beside(home) < *copies) && homes.iter().any(is_awaited)
     };
-    let is_due = layout.settings().zones.rule != ZoneRule::Ignored && synced.len() < 2;
-    (is_due && truth.quorums(key, outcome, w).iter().any(is_unmet)).then(|| {
+    (synced.len() < 2 && truth.quorums(key, outcome, w).iter().any(is_unmet)).then(|| {
         let (dot, key) = (name(outcome.dot), &truth.of(key).place.key);
         format!("{dot} of {key:?} is acknowledged in the zone {synced:?}, although another can be reached")
     })
@@ -102,12 +102,14 @@ pub fn check_losses(truth: &Truth, losses: &[MachineSet]) -> Option<String> {
 
 /// Checks that a node which refuses a write for lack of hosts really reaches too few. In a joint layout a host
 /// may be of use to only one set of homes.
-#[must_use]
-pub fn check_refusal(layout: &Layout, node: NodeId, is_up: impl Fn(NodeId) -> bool, needed: u8) -> Option<String> {
+pub fn check_refusal(layout: &Layout, node: NodeId, is_up: impl Fn(NodeId) -> bool, needed: u8) -> Judgement {
     let reached = layout.serving().filter(|member| is_up(member.id));
     let hosts: BTreeSet<&String> = reached.map(|member| &member.host).collect();
-    (!layout.is_joint() && hosts.len() >= needed.into())
-        .then(|| format!("{node} refuses a write that needs {needed} hosts, but reaches {hosts:?}"))
+    if layout.is_joint() {
+        return Err(Declined("the layout is joint"));
+    }
+    Ok((hosts.len() >= needed.into())
+        .then(|| format!("{node} refuses a write that needs {needed} hosts, but reaches {hosts:?}")))
 }
 
 impl World {
@@ -117,7 +119,12 @@ impl World {
         for member in (0..self.members.len()).filter(|member| self.members[*member].is_host_expendable) {
             let lost = self.plan.disks_beside(member);
             // The loss of another host would be the second failure.
-            if lost[0] == member && (lost.contains(&self.victim()) || !has_lost_disk) {
+            if lost[0] != member {
+                continue;
+            }
+            if has_lost_disk && !lost.contains(&self.victim()) {
+                monitor.decline(Promise::HostLossSurvived, "another host has lost a disk");
+            } else {
                 let found = check_losses(&monitor.truth, &[lost.into_iter().collect()]);
                 monitor.report(self.now_us, Promise::HostLossSurvived, found);
             }
@@ -140,8 +147,10 @@ impl World {
             ..
         }) = answer
             && let Process::Up(node) = &self.members[member].process
-            && cause != Cause::Other
         {
+            if cause == Cause::Other {
+                return monitor.decline(Promise::HostsSuffice, "members may have refused the write");
+            }
             monitor.coverage.note(Situation::TooFewHosts);
             // The node's own view can accuse it if the world confirms that view, but never excuses it.
             let is_up = |other: NodeId| {
@@ -158,7 +167,7 @@ impl World {
                 None => *needed,
             };
             let found = check_refusal(node.layout(), self.ids[member], is_up, needed);
-            monitor.report(self.now_us, Promise::HostsSuffice, found);
+            monitor.judge(self.now_us, Promise::HostsSuffice, found);
         }
     }
 }

@@ -15,6 +15,8 @@ use holdfast_core::wire::message::{Envelope, Message, OpId, ReplicaWrite, WriteP
 use holdfast_core::wire::request::{Answer, ClientRequest, PutOutcome, Request, StateChange, Upload, UploadStep};
 
 use crate::checkers::records::fan_outs::{DueReport, FanOut};
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::{self, Declined, NoCase};
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::truth::copies_of;
@@ -72,8 +74,7 @@ impl PutsSeen {
     }
 
     pub(crate) fn only_attempt(&mut self, request: RequestId) -> Option<&mut RequestSeen> {
-        let seen = self.requests.get_mut(&request)?;
-        (seen.arrivals == 1 && !seen.needs_round).then_some(seen)
+        self.judged_attempt(request).ok()
     }
 
     fn attempt_of(&mut self, op: OpId) -> Option<&mut RequestSeen> {
@@ -91,10 +92,17 @@ impl PutsSeen {
     }
 
     /// A forward must name the highest tick with which an earlier home may have stored the write (rule D7).
-    fn check_forward(&mut self, request: RequestId, op: OpId, told: Tick) -> Option<String> {
+    fn check_forward(&mut self, request: RequestId, op: OpId, told: Tick) -> Judgement {
         self.ops.insert(op, request);
-        let granted = *self.only_attempt(request)?.granted.values().flatten().max()?;
-        (told < granted).then(|| format!("{request} had a go-ahead up to {granted}, but the next home is told {told}"))
+        let granted = *self
+            .judged_attempt(request)?
+            .granted
+            .values()
+            .flatten()
+            .max()
+            .ok_or(NoCase)?;
+        Ok((told < granted)
+            .then(|| format!("{request} had a go-ahead up to {granted}, but the next home is told {told}")))
     }
 
     fn check_fan_out(
@@ -103,19 +111,33 @@ impl PutsSeen {
         stamp: LayoutStamp,
         layout: Option<&Layout>,
         write: &ReplicaWrite,
-    ) -> Option<String> {
+    ) -> Judgement {
         self.ops.insert(write.op, request);
         if write.becomes_current && !write.place.version.is_null() {
             self.writers.insert(write.place.version, request);
         }
-        let seen = self.only_attempt(request)?;
+        let seen = self.judged_attempt(request)?;
         // In a new layout, a put begins to count again, and drops the receipts that still wait.
-        if *seen.stamp.get_or_insert(stamp) != stamp || seen.fan_out.as_ref().is_some_and(|(op, _)| *op == write.op) {
-            return None;
+        if *seen.stamp.get_or_insert(stamp) != stamp {
+            return Err(Declined("the layout has changed during the put"));
         }
-        let (_, last) = seen.fan_out.replace((write.op, FanOut::new(write)))?;
-        let found = last.check_next(least_quorum(layout?, &seen.settings?), &write.own_context)?;
-        (last.own != write.own_context).then(|| format!("{request}: {found}"))
+        if seen.fan_out.as_ref().is_some_and(|(op, _)| *op == write.op) {
+            return Err(NoCase);
+        }
+        let last = seen.fan_out.replace((write.op, FanOut::new(write)));
+        let (_, last) = last.filter(|(_, last)| last.own != write.own_context).ok_or(NoCase)?;
+        let (layout, settings) = layout.zip(seen.settings).ok_or(NoCase)?;
+        let found = last.check_next(least_quorum(layout, &settings), &write.own_context);
+        Ok(found.map(|found| format!("{request}: {found}")))
+    }
+
+    /// Like [`Self::only_attempt`], with the reason if there is none.
+    fn judged_attempt(&mut self, request: RequestId) -> Result<&mut RequestSeen, Unjudged> {
+        match self.requests.get_mut(&request).filter(|seen| !seen.needs_round) {
+            Some(seen) if seen.arrivals == 1 => Ok(seen),
+            Some(_) => Err(Declined("the request has reached this process more than once")),
+            None => Err(NoCase),
+        }
     }
 }
 
@@ -176,7 +198,7 @@ impl World {
                 request: forwarded,
             } if forwarded.what.needs_go_ahead() => {
                 let found = puts[from].check_forward(request, *op, *granted_up_to);
-                monitor.report(now_us, Promise::AttemptsCovered, found);
+                monitor.judge(now_us, Promise::AttemptsCovered, found);
             }
             Message::GoAheadRequest { op, forward, .. } => {
                 puts[to].go_aheads.insert((from, *op), *forward);
@@ -203,14 +225,14 @@ impl World {
                     _ => None,
                 };
                 let found = puts[from].check_fan_out(request, stamp_of(sent), layout, write);
-                monitor.report(now_us, Promise::ReportsCovered, found);
+                monitor.judge(now_us, Promise::ReportsCovered, found);
                 let found = self.check_rank(monitor, from, request, write);
-                monitor.report(now_us, Promise::RanksKept, found);
+                monitor.judge(now_us, Promise::RanksKept, found);
             }
             Message::WriteReply { op, result } => {
                 let due = puts[from].due_reports.get(&(to, *op));
                 if let (Some(Some(due)), Ok(receipt)) = (due, result) {
-                    monitor.report(now_us, Promise::SiblingsReported, due.check(from, receipt));
+                    monitor.judge(now_us, Promise::SiblingsReported, due.check(from, receipt));
                 }
             }
             _ => {}
@@ -218,17 +240,32 @@ impl World {
     }
 
     /// A process that has acknowledged a version gives it no new dot, which would lift it above later ones (rule V3).
-    fn check_rank(&self, monitor: &Monitor, member: usize, request: RequestId, write: &ReplicaWrite) -> Option<String> {
-        let answered = *self.rules.puts[member].answered.get(&write.place.version)?;
+    fn check_rank(&self, monitor: &Monitor, member: usize, request: RequestId, write: &ReplicaWrite) -> Judgement {
+        let answered = *self.rules.puts[member]
+            .answered
+            .get(&write.place.version)
+            .ok_or(NoCase)?;
         let Process::Up(node) = &self.members[member].process else {
-            return None;
+            return Err(NoCase);
         };
         // A node remembers one write for each request id, so a client that reuses its id loses this protection.
-        let history = monitor.versions.as_ref()?.history_of(&write.place.object_key())?;
-        let is_reused = history.0.iter().filter(|other| other.request == request).count() > 1;
+        let history = monitor
+            .versions
+            .as_ref()
+            .and_then(|truth| truth.history_of(&write.place.object_key()));
+        if history
+            .ok_or(NoCase)?
+            .0
+            .iter()
+            .filter(|other| other.request == request)
+            .count()
+            > 1
+        {
+            return Err(Declined("a client has reused the request id"));
+        }
         let dot = write.own_context.highest_dot();
-        (dot > answered && dot.actor == node.actor() && !is_reused)
-            .then(|| format!("n{member} has acknowledged {request} as {answered:?}, and now lifts it to {dot:?}"))
+        Ok((dot > answered && dot.actor == node.actor())
+            .then(|| format!("n{member} has acknowledged {request} as {answered:?}, and now lifts it to {dot:?}")))
     }
 }
 

@@ -6,19 +6,21 @@ use holdfast_core::types::record::Record;
 use holdfast_core::wire::request::PutOutcome;
 
 use crate::coverage::{Coverage, Situation};
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::{Declined, NoCase};
 use crate::promise::Promise;
 use crate::trace_text::{name, show};
 use crate::truth::{DotIx, DotTruth, KeyIx, KeyTruth, Truth, WriteIx};
 
 /// Records that a write is acknowledged, so that no later read may show what it replaced. Returns
-/// the promise that the acknowledgement breaks, if any.
+/// the judgement of the acknowledgement, with its promise.
 pub fn acknowledge(
     truth: &mut Truth,
     coverage: &mut Coverage,
     now_us: u64,
     write: WriteIx,
     outcome: &PutOutcome,
-) -> Option<(Promise, String)> {
+) -> (Promise, Judgement) {
     let of_write = truth.write(write);
     let (key, of) = (of_write.key, truth.of(of_write.key));
     let Some(dot) = of.by_dot.get(&outcome.dot).copied() else {
@@ -27,7 +29,7 @@ pub fn acknowledge(
             of_write.request,
             name(outcome.dot)
         );
-        return Some((Promise::HonestAnswers, what));
+        return (Promise::HonestAnswers, Ok(Some(what)));
     };
     if of.dots[dot.0].write != write {
         let what = format!(
@@ -35,28 +37,30 @@ pub fn acknowledge(
             of_write.request,
             name(outcome.dot)
         );
-        return Some((Promise::HonestAnswers, what));
+        return (Promise::HonestAnswers, Ok(Some(what)));
     }
     let by_homes = truth
         .quorums(key, outcome, of.settings.w)
         .iter()
         .all(|(homes, needed)| homes.iter().filter(|home| outcome.written.contains(home)).count() >= *needed);
+    let is_blind = of_write.known.is_none();
     if !by_homes {
         // The homes may not know the write, so it is concurrent with what they do meanwhile.
         coverage.note(Situation::SloppyAcks);
         truth.acknowledge(now_us, write, dot, false);
-        return None;
+        let unjudged = if is_blind {
+            Declined("stand-ins helped to acknowledge the write")
+        } else {
+            NoCase
+        };
+        return (Promise::BlindReplaces, Err(unjudged));
     }
     let mut dead: Vec<DotIx> = Vec::new();
     let mut replaced: Vec<WriteIx> = Vec::new();
     let mut replaced_dots: Vec<DotIx> = Vec::new();
     let mut unreplaced = None;
     // Only a blind write must replace everything that was acknowledged before it.
-    let earlier = if of_write.known.is_none() {
-        of.acked.as_slice()
-    } else {
-        &[]
-    };
+    let earlier = if is_blind { of.acked.as_slice() } else { &[] };
     for earlier_ix in earlier {
         let earlier = truth.write(*earlier_ix);
         let Some(acked) = earlier.acked.as_ref().filter(|acked| acked.at_us < of_write.invoked_us) else {
@@ -110,7 +114,7 @@ pub fn acknowledge(
         truth.note_replaced_by(key, replaced, dot);
     }
     truth.acknowledge(now_us, write, dot, true);
-    unreplaced.map(|what| (Promise::BlindReplaces, what))
+    (Promise::BlindReplaces, is_blind.then_some(unreplaced).ok_or(NoCase))
 }
 
 /// Whether a write covers one that replaced the dot. Then it need not name the dot again.

@@ -1,13 +1,15 @@
 //! Takes each row that a node writes into the true history, and passes it to the checkers of records, uploads and versions.
 
 use holdfast_core::layout::Layout;
-use holdfast_core::registry::Registry;
+use holdfast_core::registry::{Registry, RegistryEntry, StoredSetting};
+use holdfast_core::types::content::BodyForm;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{ActorId, Dot, NodeId, RequestId, SYSTEM_BUCKET, Tick};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::types::storage::Space;
-use holdfast_core::wire::format::record::decode_row;
+use holdfast_core::wire::format::record::{bytes_digest, decode_row};
+use holdfast_core::wire::format::rows::encode_entry;
 use holdfast_core::wire::request::PutOutcome;
 
 use crate::checkers::chunks::uploads;
@@ -21,15 +23,14 @@ use crate::promise::Promise;
 use crate::trace_text;
 use crate::truth::{KeyIx, NodeIx, WriteIx, copies_of, n_of_any};
 
+const UNKNOWN_KEY: &str = "the row is not a readable record of a plain client";
+
 impl Monitor {
     /// A client has learned that its write is done.
     pub fn acknowledged(&mut self, now_us: u64, write: WriteIx, outcome: &PutOutcome) {
         self.chunks.commit(self.truth.write(write).expected.manifest.as_ref());
-        if let Some((promise, what)) =
-            replaced::acknowledge(&mut self.truth, &mut self.coverage, now_us, write, outcome)
-        {
-            self.violated(now_us, promise, what);
-        }
+        let (promise, judgement) = replaced::acknowledge(&mut self.truth, &mut self.coverage, now_us, write, outcome);
+        self.judge(now_us, promise, judgement);
     }
 
     /// A client knows the outcome of its round: the tick of its sibling, or that there is none.
@@ -76,7 +77,7 @@ impl Monitor {
         if change.space == Space::Uploads {
             return self.upload_written(now_us, node, change);
         }
-        if change.after.is_some() && is_record_of_giving_up(&change.key) {
+        if is_record_of_giving_up(change) {
             return;
         }
         if self.truth.key_of_row(&change.key).is_some() {
@@ -91,8 +92,9 @@ impl Monitor {
             if let (Space::Rows, Some((place, _))) = (change.space, Place::parse(&change.key)) {
                 truth.holders.entry(place.version).or_default().insert(node);
             }
-            if let Err((promise, what)) = history::check_row(truth, &mut self.coverage, change) {
-                self.violated(now_us, promise, format!("on n{}: {what}", node.0));
+            match history::check_row(truth, &mut self.coverage, change) {
+                Ok(()) => self.kept(Promise::OnePutOneVersion),
+                Err((promise, what)) => self.violated(now_us, promise, format!("on n{}: {what}", node.0)),
             }
             return;
         }
@@ -155,7 +157,7 @@ impl Monitor {
                 continue;
             };
             let found = retries::check_issue(&self.truth, key, before.as_ref(), sibling, cause);
-            self.report(now_us, Promise::OneWriteOneSibling, found);
+            self.judge(now_us, Promise::OneWriteOneSibling, found);
             let found = uploads::check_issue(&self.truth, write);
             self.report(now_us, Promise::ReplacedNeverReturns, found);
             if change.space == Space::Hints {
@@ -212,7 +214,7 @@ impl Monitor {
     /// A former home dropped a row. All these homes must have had it.
     pub fn row_handed_over(&mut self, now_us: u64, node: NodeIx, change: &RowChange, homes: &[NodeIx]) {
         let Some(key) = self.truth.key_of_row(&change.key) else {
-            return;
+            return self.decline(Promise::HandedOver, UNKNOWN_KEY);
         };
         self.truth.copies[node.0].hand_over(key);
         self.truth.copies[node.0].written(change.seq, key, change.space, Context::new());
@@ -228,6 +230,8 @@ impl Monitor {
                 home.0
             );
             self.violated(now_us, Promise::HandedOver, what);
+        } else {
+            self.kept(Promise::HandedOver);
         }
     }
 
@@ -260,6 +264,8 @@ impl Monitor {
         if let (Some((_, hint)), Some(key)) = (hint, key) {
             let found = durable::check_hint_settled(&self.truth, key, &hint, home);
             self.report(now_us, Promise::HintsKept, found);
+        } else {
+            self.decline(Promise::HintsKept, UNKNOWN_KEY);
         }
     }
 
@@ -286,8 +292,19 @@ impl Monitor {
     }
 }
 
-/// Whether this is the key of the one setting that members write by themselves, when they give up (rule U3).
-fn is_record_of_giving_up(row_key: &[u8]) -> bool {
-    Place::parse(row_key)
-        .is_some_and(|(place, _)| place.bucket == SYSTEM_BUCKET && place.key.starts_with("s/replaced/given-up/"))
+/// Whether a change stores the one setting that members write by themselves, when they give up (rule U3). Its value is
+/// empty, which the digest of its body shows.
+fn is_record_of_giving_up(change: &RowChange) -> bool {
+    let place = Place::parse(&change.key).filter(|(place, _)| place.bucket == SYSTEM_BUCKET);
+    let name = place.as_ref().and_then(|(place, _)| place.key.strip_prefix("s/"));
+    let Some(name) = name.filter(|name| name.starts_with("replaced/given-up/")) else {
+        return false;
+    };
+    let entry = RegistryEntry::Setting(StoredSetting {
+        name: name.to_owned(),
+        value: Some("".into()),
+    });
+    let empty = bytes_digest(&encode_entry(&entry)).0;
+    let record = change.after.as_ref().and_then(|row| decode_row(row).ok());
+    record.is_some_and(|(_, record)| matches!(record.siblings(), [only] if matches!(only.content.body, BodyForm::Inline { digest, .. } if digest == empty)))
 }

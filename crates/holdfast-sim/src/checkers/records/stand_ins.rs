@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::message::{Message, OpId, Refusal};
 
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::NoCase;
+
 /// A coordinator that is paused or waits for its disk may resend a write before it handles a refusal that has arrived.
 const RETURNS_MAX: u32 = 2;
 
@@ -41,18 +44,22 @@ impl Refusals {
     }
 
     /// Checks a message that the process sends.
-    pub fn check_sent(&mut self, from: NodeId, to: NodeId, message: &Message) -> Option<String> {
+    pub fn check_sent(&mut self, from: NodeId, to: NodeId, message: &Message) -> Judgement {
         let (op, stands_for) = match message {
             Message::Write(write) => (write.op, &write.stands_for),
             Message::WriteChunk { op, stands_for, .. } => (*op, stands_for),
-            _ => return None,
+            _ => return Err(NoCase),
         };
-        let refused = self.0.get_mut(&(op, to)).filter(|_| !stands_for.is_empty())?;
+        let refused = self
+            .0
+            .get_mut(&(op, to))
+            .filter(|_| !stands_for.is_empty())
+            .ok_or(NoCase)?;
         // A coordinator handles its replies in order. So each home whose refusal came first may still be given this stand-in.
         let names_further_home = stands_for.len() > refused.homes_count.max(1);
         refused.homes_count = refused.homes_count.max(stands_for.len());
         refused.returns += u32::from(std::mem::take(&mut refused.is_fresh) && !names_further_home);
-        (refused.returns > RETURNS_MAX)
-            .then(|| format!("{from} keeps asking the full {to} to stand in for {stands_for:?}"))
+        Ok((refused.returns > RETURNS_MAX)
+            .then(|| format!("{from} keeps asking the full {to} to stand in for {stands_for:?}")))
     }
 }

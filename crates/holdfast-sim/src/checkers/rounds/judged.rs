@@ -19,6 +19,8 @@ use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::message::OpId;
 use holdfast_core::wire::round_message::{Proposal, RoundId};
 
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::{Declined, NoCase};
 use crate::observation::{RoundKey, VersionRows};
 use crate::truth::versions::{Action, Expected, KeyHistory, VersionWrite};
 
@@ -70,14 +72,20 @@ impl Promises {
         (coordinator, layout): (usize, &Layout),
         (round, proposal): (&RoundId, &Proposal),
         history: &KeyHistory,
-    ) -> Option<String> {
+    ) -> Judgement {
         let is_new = |receipt: &&Receipt| self.decided.insert(receipt.request);
         let new = Vec::from_iter(proposal.receipts.iter().filter(is_new));
-        let prepared = self.rounds.remove(&(round.place.row_key(), round.ballot))?;
+        let prepared = self
+            .rounds
+            .remove(&(round.place.row_key(), round.ballot))
+            .ok_or(NoCase)?;
+        if layout.is_joint() {
+            return Err(Declined("the layout is joint"));
+        }
         let homes = layout.new_homes(round.place.partition, Copies::of(round.place.bucket, round.n));
         let held = prepared
             .majority(coordinator, homes.len())
-            .filter(|_| !layout.is_joint())?;
+            .ok_or(Declined("it is not known which promises the round has counted"))?;
         let mut merged = Versions::new();
         for (version, record) in held.iter().flatten() {
             merged.entry(*version).or_default().merge(record);
@@ -96,12 +104,20 @@ impl Promises {
             judged.extend(write_of(request).filter(names_version).and_then(|write| write.version));
         }
         // A completion asks for a second receipt, whose id is that of no request.
-        let (first, others) = prepared.requests.split_first()?;
+        let (first, others) = prepared.requests.split_first().ok_or(NoCase)?;
+        let is_alone = others.len() <= usize::from(others.iter().all(|other| write_of(other).is_none()));
         if let Some(write) = write_of(first)
-            && others.len() <= usize::from(others.iter().all(|other| write_of(other).is_none()))
+            && is_alone
             && let Some(receipt) = receipt_of(others.first().unwrap_or(first))
         {
             judged.extend(judged_by_condition(write, receipt, proposal, &held, &merged));
+        }
+        if judged.is_empty() {
+            return Err(if is_alone {
+                NoCase
+            } else {
+                Declined("the round decides several writes")
+            });
         }
         let is_carried = |record: &Record| {
             let mut copies = proposal.versions.iter();
@@ -110,12 +126,14 @@ impl Promises {
         let mut records = judged.iter().filter_map(|version| merged.get(version));
         let is_stale = |record: &Record| held.iter().any(|own| own.get(&record.version()) != Some(record));
         let version = records
-            .find(|record| is_stale(record) && !is_carried(record))?
-            .version();
-        Some(format!(
-            "the round {:?} of {:?} decides by version {version}, but does not carry it to the homes that lack it",
-            round.ballot, round.place.key
-        ))
+            .find(|record| is_stale(record) && !is_carried(record))
+            .map(Record::version);
+        Ok(version.map(|version| {
+            format!(
+                "the round {:?} of {:?} decides by version {version}, but does not carry it to the homes that lack it",
+                round.ballot, round.place.key
+            )
+        }))
     }
 }
 

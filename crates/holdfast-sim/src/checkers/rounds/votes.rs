@@ -13,6 +13,8 @@ use holdfast_core::types::place::Place;
 use holdfast_core::wire::message::OpId;
 use holdfast_core::wire::round_message::{Proposal, RoundId, RoundRequest};
 
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::{Declined, NoCase};
 use crate::observation::VoteChange;
 
 impl VoteChange {
@@ -24,14 +26,18 @@ impl VoteChange {
     }
 
     /// Checks that none of the three ballots falls.
-    #[must_use]
-    pub fn check(&self, member: usize) -> Option<String> {
+    pub fn check(&self, member: usize) -> Judgement {
         let ballots = |state: &AcceptorState| [state.promised, state.accepted, state.committed];
-        let (before, after) = (ballots(self.before.as_ref()?), ballots(&self.after));
-        before.iter().zip(&after).any(|(old, new)| new < old).then(|| {
+        let unjudged = if self.was_damaged {
+            Declined("the register was damaged")
+        } else {
+            NoCase
+        };
+        let (before, after) = (ballots(self.before.as_ref().ok_or(unjudged)?), ballots(&self.after));
+        Ok(before.iter().zip(&after).any(|(old, new)| new < old).then(|| {
             let key = Place::parse(&self.key).map(|(place, _)| place.key);
             format!("n{member} lowered its ballots of {key:?} from {before:?} to {after:?}")
-        })
+        }))
     }
 }
 
@@ -93,46 +99,50 @@ impl SyncedVotes {
     }
 
     /// Checks a home's confirmation of a request, if that was one for an acceptance.
-    #[must_use]
-    pub fn check_stored(&self, home: NodeId, coordinator: usize, op: OpId) -> Option<String> {
-        let round = self.accepting.get(&(coordinator, op))?;
+    pub fn check_stored(&self, home: NodeId, coordinator: usize, op: OpId) -> Judgement {
+        let round = self.accepting.get(&(coordinator, op)).ok_or(NoCase)?;
         let is_synced = self
             .rounds
             .get(round)
             .is_some_and(|votes| votes.accepted.contains(&home));
-        (!is_synced).then(|| format!("{home} confirms the round {:?} before its vote is synced", round.1))
+        Ok((!is_synced).then(|| format!("{home} confirms the round {:?} before its vote is synced", round.1)))
     }
 
     /// Checks that so many homes have synced the commit that decided a request, or a later one (rule C3).
-    #[must_use]
-    pub fn check_answer(&self, request: RequestId, needed: usize) -> Option<String> {
-        let (key, ballot) = self.decided_in.get(&request)?;
+    pub fn check_answer(&self, request: RequestId, needed: usize) -> Judgement {
+        let (key, ballot) = self
+            .decided_in
+            .get(&request)
+            .ok_or(Declined("no disk has synced a receipt of the round"))?;
         let synced = self.last_commits[key].values().filter(|last| *last >= ballot).count();
-        (synced < needed).then(|| format!("{request} asks for {needed} homes, but is answered with {synced} commits"))
+        Ok((synced < needed)
+            .then(|| format!("{request} asks for {needed} homes, but is answered with {synced} commits")))
     }
 
     /// Checks that a proposal drops the receipts of the last commit only if a majority has stored them (rule C8).
-    #[must_use]
-    pub fn check_receipts(&self, layout: &Layout, round: &RoundId, proposal: &Proposal) -> Option<String> {
+    pub fn check_receipts(&self, layout: &Layout, round: &RoundId, proposal: &Proposal) -> Judgement {
         let key = round.place.row_key();
         let (_, last) = (self
             .committed
             .range((key.clone(), Ballot::default())..(key, round.ballot)))
-        .next_back()?;
+        .next_back()
+        .ok_or(NoCase)?;
         let homes = layout.old_homes(round.place.partition, Copies::of(round.place.bucket, round.n));
         let majority = homes.count() / 2 + 1;
         let is_carried = |request: &RequestId| proposal.receipts.iter().any(|receipt| receipt.request == *request);
-        let dropped = (last.iter()).find(|request| !is_carried(request) && self.receipts[request].len() < majority)?;
-        Some(format!(
-            "the round {:?} drops the receipt of {dropped}, which no majority has",
-            round.ballot
-        ))
+        let dropped = (last.iter()).find(|request| !is_carried(request) && self.receipts[request].len() < majority);
+        Ok(dropped.map(|dropped| {
+            format!(
+                "the round {:?} drops the receipt of {dropped}, which no majority has",
+                round.ballot
+            )
+        }))
     }
 
     /// Checks a request that a coordinator sends while it has this layout.
-    pub fn check_request(&mut self, layout: &Layout, request: &RoundRequest) -> Option<String> {
+    pub fn check_request(&mut self, layout: &Layout, request: &RoundRequest) -> Judgement {
         let (RoundRequest::Accept(round, _) | RoundRequest::Commit(round, _)) = request else {
-            return None;
+            return Err(NoCase);
         };
         let votes = self.rounds.entry((round.place.row_key(), round.ballot)).or_default();
         let (what, voters) = if matches!(request, RoundRequest::Accept(..)) {
@@ -142,13 +152,16 @@ impl SyncedVotes {
             ("accepted", &votes.accepted)
         };
         // A commit may be repeated in a later layout, whose homes never voted in that round.
-        (votes.proposed_in == Some(layout.stamp()) && !is_majority(layout, round, voters)).then(|| {
+        if votes.proposed_in != Some(layout.stamp()) {
+            return Err(Declined("the proposal was not seen in this layout"));
+        }
+        Ok((!is_majority(layout, round, voters)).then(|| {
             let RoundId { place, ballot, .. } = round;
             format!(
                 "the round {ballot:?} of {:?} goes on, but only {voters:?} have {what} it",
                 place.key
             )
-        })
+        }))
     }
 }
 

@@ -360,7 +360,7 @@ fn a_refill_waits_for_a_stray() {
     });
 }
 
-/// Seed 9901056: comparisons skipped the fragments of the old code, so the refill ended with only k of them left.
+/// Comparisons skipped the fragments of the old code, so the refill ended with only k of them left.
 #[test]
 fn a_refill_waits_for_a_stripe_that_is_not_converted_yet() {
     must_hold(comparing_with::<2, 1, 4>(), |cluster, [a, ..]| {
@@ -385,7 +385,7 @@ fn a_refill_waits_for_a_draining_member() {
     });
 }
 
-/// Seed 9741015: a draining member lost its disk, so it had nothing to hand over. It left, and the budget forgot the loss.
+/// A draining member lost its disk, so it had nothing to hand over. It left, and the budget forgot the loss.
 #[test]
 fn a_lost_disk_counts_after_its_draining_member_has_left() {
     must_hold(comparing_with::<0, 0, 4>(), |cluster, [a, b, c, _]| {
@@ -440,7 +440,7 @@ fn the_promised_hosts_may_be_lost_with_their_spares() {
     }
 }
 
-/// Seed 9903350: the budget counted two of three homes, although a row with W=4 of five makes writes wait for all three.
+/// The budget counted two of three homes, although a row with W=4 of five makes writes wait for all three.
 #[test]
 fn a_quorum_above_the_majority_counts_while_n_changes() {
     for (w, disks) in [(3, 1), (4, 0)] {

@@ -114,7 +114,7 @@ fn a_short_chunk_of_an_object_is_reported_and_its_fragment_moves() {
     assert_eq!(pieces(&cluster, roles[3]), pieces(&cluster, roles[0]));
 }
 
-/// Seed 9903891: old copies brought back k fragments of a collected chunk, and one of them was wrong.
+/// Old copies brought back k fragments of a collected chunk, and one of them was wrong.
 #[test]
 fn an_unreadable_chunk_holds_up_a_conversion_only_if_an_object_names_it() {
     for is_named in [false, true] {
