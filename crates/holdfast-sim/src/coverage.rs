@@ -94,6 +94,14 @@ listed_enum! {
         MessagesHeld,
         /// A node was told that transfers wait for a thin link.
         LinksReported,
+        /// A transfer waited for the limit of its zone's uplink (rule Z4).
+        TransfersPaced,
+        /// A transfer crossed a link with a round trip of 300 ms.
+        FarTransfers,
+        /// A partition cut off exactly one zone of several members.
+        ZonesCutOff,
+        /// A write failed in such a zone, because the layout requires a second one (rule Z2).
+        SecondZonesLacked,
         Kills,
         PowerCuts,
         /// Batches that a power cut lost.
@@ -341,13 +349,11 @@ listed_enum! {
 
 impl Situation {
     /// Situations that a few hundred seeds may miss.
-    pub const RARE: [Self; 24] = [
-        Self::SingleCopiesAccepted,
+    pub const RARE: [Self; 21] = [
         Self::WitnessesPromoted,
         Self::WitnessesDemoted,
         Self::WitnessesReplaced,
         Self::ConversionsBesideWitness,
-        Self::ServersDestroyed,
         Self::ZonesReplaced,
         Self::ZonesDestroyed,
         Self::HalvesSparedByVote,
@@ -365,7 +371,6 @@ impl Situation {
         Self::DisksSwapped,
         Self::ShrunkToOne,
         Self::ReplacedOnHost,
-        Self::AutopilotRemovals,
     ];
 }
 

@@ -1,7 +1,8 @@
 //! The *factors* of a seed: the features that it uses, and the kinds of fault that may strike it.
 //!
-//! Each factor is drawn from a random stream of its own, and the cluster is then made large enough for all of them.
+//! A *mixed* seed draws each factor from a random stream of its own, and the cluster is then made large enough for all of them.
 //! Only [`EXCLUSIONS`], `FiveCopies`, `Witness`, and factors that need another one, limit their independence.
+//! A *focused* seed takes a few factors from `plan/focus.rs` instead.
 //!
 //! A seed gets a subset, because additional faults can hide a bug. Garage's old layout code failed in 11 of 20 runs
 //! with crashes alone, and in none with crashes, partitions and clock errors.
@@ -295,11 +296,13 @@ impl FactorSet {
         }
     }
 
-    pub(crate) fn draw(seed: u64, forced: Forced) -> Self {
+    /// A seed with a `focus` has those factors and their prerequisites, unless others are forced.
+    pub(crate) fn draw(seed: u64, focus: Option<Self>, forced: Forced) -> Self {
+        let focus = focus.map(|focus| focus.iter().fold(Forced::default(), Forced::with).on);
         let is_drawn = |factor: Factor, [has_five_copies, has_witness, has_copies]: [bool; 3]| {
             let mut rng = Rng::numbered(seed, Stream::Factors, factor.number());
-            forced.on.has(factor)
-                || !forced.off.has(factor) && rng.per_mille(factor.chance(has_five_copies, has_witness, has_copies))
+            let by_chance = rng.per_mille(factor.chance(has_five_copies, has_witness, has_copies));
+            forced.on.has(factor) || !forced.off.has(factor) && focus.map_or(by_chance, |focus| focus.has(factor))
         };
         let has = |feature: Feature| is_drawn(feature.into(), [false; 3]);
         let has_copies = has(Feature::Members) && has(Feature::Copies);

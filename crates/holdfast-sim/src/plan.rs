@@ -2,9 +2,11 @@
 
 mod buckets;
 mod erasure;
+mod focus;
 mod hosts;
 mod shapes;
 mod witness;
+mod zones;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,13 +21,16 @@ use holdfast_core::types::ids::NodeId;
 
 use crate::factors::{Factor, FactorSet, Feature, Forced};
 use crate::rng::{Rng, Stream};
-use crate::uplinks::WideArea;
 
 pub use crate::factors::FaultKind;
+pub use buckets::{BucketPlan, ContextStyle};
 pub use erasure::ErasurePlan;
+pub use focus::{Focus, Setting};
 pub(crate) use hosts::most_on_one_host;
 pub use shapes::Shape;
 pub use witness::{MachineSite, Origin, WitnessPlan};
+pub(crate) use zones::FAR_ROUND_TRIP_US;
+pub use zones::ZonesPlan;
 
 /// Message life in runs that collect garbage, in milliseconds.
 const SHORT_LIFE_MS: u64 = 6_000;
@@ -68,37 +73,13 @@ impl ClientKind {
     }
 }
 
-/// Which contexts clients use in a bucket.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ContextStyle {
-    /// Mostly none, as S3 clients do.
-    Blind,
-    /// Mostly that of a read, sometimes an old one.
-    Contexts,
-    Mixed,
-    /// One key, with contexts that cover nothing: siblings pile up until writes are refused.
-    Storm,
-}
-
-/// A bucket of the run.
-#[derive(Clone, Debug)]
-pub struct BucketPlan {
-    pub name: String,
-    pub shards: u16,
-    pub n: u8,
-    pub r: u8,
-    pub w: u8,
-    pub keys: Vec<String>,
-    pub style: ContextStyle,
-    /// Whether stand-ins replace homes that are away.
-    pub sloppy: bool,
-}
-
 #[derive(Clone, Debug)]
 pub struct SeedPlan {
     pub seed: u64,
     /// What the seed has drawn. The other fields are made to fit.
     pub factors: FactorSet,
+    /// `None`: the seed is mixed.
+    pub focus: Option<Focus>,
     pub members: usize,
     /// `None`: members and hosts are drawn at random.
     pub shape: Option<Shape>,
@@ -118,10 +99,7 @@ pub struct SeedPlan {
     pub think_us_max: u64,
     /// Shortest latency of a link.
     pub latency_us: u64,
-    /// What lies between the zones. `None`: no more than between any two machines.
-    pub wide_area: Option<WideArea>,
-    /// Whether a write waits for a second zone (rule Z2).
-    pub counts_zones: bool,
+    pub zones: ZonesPlan,
     /// Shortest time of a sync.
     pub sync_us: u64,
     /// Greatest difference of a wall clock from true time at the start.
@@ -173,8 +151,8 @@ pub struct MembersPlan {
 }
 
 /// Draws the factors. Some seeds whose layout changes get no fault, and all others at least one.
-fn draw_factors(seed: u64, forced: Forced) -> FactorSet {
-    let factors = FactorSet::draw(seed, forced);
+fn draw_factors(seed: u64, focus: Option<Focus>, forced: Forced) -> FactorSet {
+    let factors = FactorSet::draw(seed, focus.map(|focus| focus.factors), forced);
     let is_fault = |factor: Factor| {
         matches!(
             factor,
@@ -190,7 +168,9 @@ fn draw_factors(seed: u64, forced: Forced) -> FactorSet {
     };
     let changes_layout =
         factors.has(Feature::Members) || factors.has(Feature::Erasure) || factors.has(Feature::Witness);
-    if changes_layout && !forced.on.iter().any(is_fault) && Rng::new(seed, Stream::Calm).per_mille(120) {
+    let by_chance = Rng::new(seed, Stream::Calm).per_mille(120);
+    let is_calm = focus.map_or(by_chance, |focus| focus.setting == Some(Setting::Calm));
+    if is_calm && changes_layout && !forced.on.iter().any(is_fault) {
         factors.iter().filter(|factor| !is_fault(*factor)).collect()
     } else if FaultKind::ALL.into_iter().any(|kind| factors.has(kind)) {
         factors
@@ -199,19 +179,14 @@ fn draw_factors(seed: u64, forced: Forced) -> FactorSet {
     }
 }
 
-/// The chunks of a run are tiny, so its links are as much slower.
-fn draw_wide_area(seed: u64) -> Option<WideArea> {
-    let mut rng = Rng::numbered(seed, Stream::Holding, 1);
-    rng.per_mille(250).then(|| WideArea {
-        round_trip_us: rng.spread(5_000, 60_000),
-        bytes_per_s: rng.spread(30_000, 1_000_000),
-    })
-}
-
 /// Draws the number of founders, which is at least what the factors need.
-fn draw_members(seed: u64, factors: FactorSet) -> usize {
+fn draw_members(seed: u64, factors: FactorSet, setting: Option<Setting>) -> usize {
     let (has_codes, changes) = (factors.has(Feature::Erasure), factors.has(Feature::Members));
-    let weights: &[u64] = if has_codes || factors.has(Feature::Hosts) {
+    let weights: &[u64] = if matches!(setting, Some(Setting::FarZones | Setting::RequiredZones)) {
+        &[0, 0, 0, 0, 40, 60]
+    } else if setting == Some(Setting::Autopilot) {
+        &[0, 0, 20, 50, 30]
+    } else if has_codes || factors.has(Feature::Hosts) {
         &[0, 0, 15, 35, 22, 18, 6, 4]
     } else if factors.has(Feature::LongAbsence) {
         &[0, 0, 25, 15, 45, 15]
@@ -270,13 +245,28 @@ impl SeedPlan {
 
     #[must_use]
     pub fn draw_with(seed: u64, forced: Forced) -> Self {
-        let factors = draw_factors(seed, forced);
-        let (witness, kinds) = (WitnessPlan::draw(seed, factors), ClientKind::needed_for(factors));
+        Self::draw_around(seed, Focus::of(seed), forced)
+    }
+
+    /// A mixed plan whose zones lie side by side, for a workload whose bodies have their real size.
+    #[must_use]
+    pub fn draw_mixed(seed: u64, forced: Forced) -> Self {
+        let mut plan = Self::draw_around(seed, None, forced);
+        plan.zones = ZonesPlan::side_by_side(seed);
+        plan
+    }
+
+    fn draw_around(seed: u64, focus: Option<Focus>, forced: Forced) -> Self {
+        let (factors, setting) = (draw_factors(seed, focus, forced), focus.and_then(|focus| focus.setting));
+        let (witness, kinds) = (
+            WitnessPlan::draw(seed, factors, setting),
+            ClientKind::needed_for(factors),
+        );
         let shape = Shape::draw(seed, factors, members_min(factors)).filter(|_| witness.is_none());
         let members = match (witness, shape) {
             (Some(witness), _) => witness.founders(),
             (None, Some(shape)) => shape.hosts * shape.disks_per_host,
-            (None, None) => draw_members(seed, factors),
+            (None, None) => draw_members(seed, factors, setting),
         };
         let has_sites = witness.map_or(!factors.has(Feature::Hosts) && members > 1, |witness| witness.has_sites);
         // Beside a witness, a read of three of five homes would need all three, and so a damaged copy too.
@@ -287,6 +277,7 @@ impl SeedPlan {
         let mut plan = Self {
             seed,
             factors,
+            focus,
             members,
             shape,
             hosts: witness.map_or_else(|| hosts::draw_hosts(seed, factors, members, shape), WitnessPlan::hosts),
@@ -308,8 +299,7 @@ impl SeedPlan {
                 rng.between(1_000_000, 4_000_000)
             },
             latency_us: rng.spread(50, 4_000),
-            wide_area: draw_wide_area(seed).filter(|_| has_sites),
-            counts_zones: Rng::numbered(seed, Stream::Holding, 2).per_mille(500),
+            zones: ZonesPlan::draw(seed, has_sites, factors.has(Feature::Hosts), setting),
             sync_us: rng.spread(100, 30_000),
             clock_offset_ms: *rng.pick(&[0, 60, 3_000, 3_000]),
             kernel_unknown: rng.per_mille(150),
@@ -354,7 +344,7 @@ impl SeedPlan {
         let mut rng = Rng::new(self.seed, Stream::ChangePlan);
         let has_death = self.uses(Feature::DeadMember);
         let has_bad_disk = self.factors.without(Feature::DeadMember).disks_lost_at_once() > 0;
-        let has_autopilot = rng.per_mille(600) && has_death && !has_bad_disk;
+        let has_autopilot = (rng.per_mille(600) || self.is_set_to(Setting::Autopilot)) && has_death && !has_bad_disk;
         if has_autopilot {
             // The autopilot waits for a time without other faults.
             self.fault_count = 6;
@@ -392,6 +382,10 @@ impl SeedPlan {
     #[must_use]
     pub fn uses(&self, feature: Feature) -> bool {
         self.factors.has(feature)
+    }
+
+    pub(crate) fn is_set_to(&self, setting: Setting) -> bool {
+        self.focus.is_some_and(|focus| focus.setting == Some(setting))
     }
 
     /// The N that survives the losses of this run, if W is its majority.
@@ -442,13 +436,6 @@ impl SeedPlan {
         }
     }
 
-    /// The site of each machine. It is that of its first zone, whatever an operator calls it later.
-    pub(crate) fn sites(&self) -> Vec<usize> {
-        let zones = Vec::from_iter((1..=self.machines() as u64).map(|number| self.member(number).zone));
-        let first_in = |zone: &String| zones.iter().position(|other| other == zone).unwrap_or(0);
-        zones.iter().map(first_in).collect()
-    }
-
     /// The founding layout.
     pub fn layout(&self) -> Arc<Layout> {
         let members = (1..=self.members as u64).map(|number| self.member(number));
@@ -457,7 +444,7 @@ impl SeedPlan {
             (true, Some(_)) => Arc::new(Layout::new(members.collect(), self.partition_bits)),
             (false, _) => Arc::new(Layout::of_disks(members.collect(), self.partition_bits)),
         };
-        let plain = self.with_zone_rule(plain);
+        let plain = self.with_zone_settings(plain);
         let Some(ErasurePlan {
             founding_code: Some(code),
             is_founded_with_five,

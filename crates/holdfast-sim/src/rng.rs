@@ -55,6 +55,10 @@ pub enum Stream {
     Absence = 21,
     /// The servers beside a witness, what their operator does, and when the witness is full.
     Witness = 22,
+    /// The companions of a focused seed's leading factors.
+    Focus = 30,
+    /// The links between zones, and the layout's rule for them.
+    Zones = 31,
 }
 
 impl Rng {

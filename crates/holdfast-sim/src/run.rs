@@ -10,7 +10,7 @@ use crate::checkers::members::membership::DEAD_WITHIN_US;
 use crate::coverage::{Coverage, Situation};
 use crate::factors::Feature;
 use crate::monitor::Monitor;
-use crate::plan::{FaultKind, SeedPlan};
+use crate::plan::{FaultKind, SeedPlan, Setting};
 use crate::promise::{Promise, Violation};
 use crate::rng::{Rng, Stream};
 use crate::seed::{RunOptions, SeedReport};
@@ -254,7 +254,9 @@ impl Run {
     /// Ends the faults. Just before, or else as soon as a node says that the cluster can lose something, it loses that.
     fn spend_budget(&mut self) {
         // A zone is promised only once all hints have crossed, so some seeds wait for that promise first.
-        let wants_zone = self.plan.layout().has_stand_ins_within_zones() && self.plan.counts_zones;
+        let wants_zone = self.plan.layout().has_stand_ins_within_zones()
+            && self.plan.counts_zones()
+            && !self.plan.is_set_to(Setting::FoundedWitness);
         let zone_reads = if wants_zone { ZONE_READS_MAX } else { 0 };
         let is_spent = self.world.spend_budget(&mut self.monitor, wants_zone);
         self.world.heal(&mut self.monitor);

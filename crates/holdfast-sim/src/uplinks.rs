@@ -1,7 +1,8 @@
 //! Sites that lie apart, each behind an uplink with a limited rate (rules Z1 to Z4).
 //!
 //! An uplink sends one transfer at a time: records first, and then the pieces of clients. Other messages overtake them, as they do on a
-//! connection of their own. The queues report to their nodes as the runtime's do.
+//! connection of their own. The queues report to their nodes as the runtime's do. Under a limit, each machine
+//! paces the pieces of its background work to its share of that limit.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -27,6 +28,15 @@ pub struct QueuedTransfer {
     pub envelope: Envelope,
     transfer: Transfer,
     queued_us: u64,
+    /// When the limit lets it leave.
+    due_us: u64,
+}
+
+impl QueuedTransfer {
+    #[must_use]
+    pub const fn was_paced(&self) -> bool {
+        self.due_us > self.queued_us
+    }
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +53,10 @@ pub struct Uplinks {
     sites: Vec<usize>,
     uplinks: BTreeMap<usize, Uplink>,
     report_us: u64,
+    /// The most bytes of background work that leave a site in a second. 0: no limit.
+    limit_bytes_per_s: u64,
+    /// Until when each machine has used up its share of the limit.
+    booked_until_us: BTreeMap<usize, u64>,
     /// The bytes of all transfers that have left their sites.
     pub crossed_bytes: u64,
 }
@@ -55,8 +69,29 @@ impl Uplinks {
             sites,
             uplinks: BTreeMap::new(),
             report_us: 0,
+            limit_bytes_per_s: 0,
+            booked_until_us: BTreeMap::new(),
             crossed_bytes: 0,
         }
+    }
+
+    #[must_use]
+    pub const fn limited_to(mut self, bytes_per_s: u64) -> Self {
+        self.limit_bytes_per_s = bytes_per_s;
+        self
+    }
+
+    /// Books a transfer under the limit, and returns when it may leave.
+    fn book(&mut self, now_us: u64, from: usize, transfer: Transfer, envelope: &Envelope) -> u64 {
+        let is_background = DiskClass::of_request(envelope.header.request) == DiskClass::Background;
+        if self.limit_bytes_per_s == 0 || !is_background || matches!(transfer, Transfer::Record(_)) {
+            return now_us;
+        }
+        let senders = self.sites.iter().filter(|site| **site == self.sites[from]).count() as u64;
+        let ((head, payload), until_us) = (encode(envelope), self.booked_until_us.entry(from).or_default());
+        let due_us = now_us.max(*until_us);
+        *until_us = due_us + (head.len() + payload.len()) as u64 * senders * 1_000_000 / self.limit_bytes_per_s;
+        due_us
     }
 
     /// A process without a site, such as a gateway, is near all members.
@@ -79,6 +114,7 @@ impl Uplinks {
             self.report_us = now_us + REPORT_EVERY_US;
         }
         let queued = QueuedTransfer {
+            due_us: self.book(now_us, from, transfer, &envelope),
             from,
             to,
             envelope,
@@ -100,9 +136,9 @@ impl Uplinks {
             let is_piece = !matches!(it.transfer, Transfer::Record(_));
             (is_piece, DiskClass::of_request(it.envelope.header.request))
         };
-        let first = uplink.waiting.iter().enumerate().min_by_key(|(_, it)| rank(it));
-        let at = first.map_or(0, |(at, _)| at);
+        let due = uplink.waiting.iter().enumerate().filter(|(_, it)| it.due_us <= now_us);
         if uplink.sending.is_none()
+            && let Some((at, _)) = due.min_by_key(|(_, it)| rank(it))
             && let Some(next) = uplink.waiting.remove(at)
         {
             let (head, payload) = encode(&next.envelope);
@@ -124,6 +160,7 @@ impl Uplinks {
 
     /// Loses all that a process has queued, and all that is queued for it.
     pub fn end_process(&mut self, now_us: u64, machine: usize) {
+        self.booked_until_us.remove(&machine);
         let is_lost = |it: &QueuedTransfer| it.from == machine || it.to == machine;
         for site in Vec::from_iter(self.uplinks.keys().copied()) {
             let uplink = self.uplinks.entry(site).or_default();
@@ -136,15 +173,20 @@ impl Uplinks {
     /// When a transfer leaves or reports are due. `None`: all queues are empty.
     #[must_use]
     pub fn next_us(&self) -> Option<u64> {
-        let ends = self
-            .uplinks
-            .values()
-            .filter_map(|uplink| Some(uplink.sending.as_ref()?.1));
+        let ends = self.uplinks.values().filter_map(|uplink| match &uplink.sending {
+            Some((_, end_us)) => Some(*end_us),
+            None => uplink.waiting.iter().map(|it| it.due_us).min(),
+        });
         ends.min().map(|end_us| end_us.min(self.report_us))
     }
 
     /// Takes a transfer whose last byte has left.
     pub fn take_sent(&mut self, now_us: u64) -> Option<QueuedTransfer> {
+        if self.limit_bytes_per_s > 0 {
+            for site in Vec::from_iter(self.uplinks.keys().copied()) {
+                self.begin_next(site, now_us);
+            }
+        }
         let (site, (sent, _)) = (self.uplinks.iter_mut())
             .find_map(|(site, uplink)| Some((*site, uplink.sending.take_if(|(_, end_us)| *end_us <= now_us)?)))?;
         self.begin_next(site, now_us);

@@ -98,11 +98,10 @@ impl SiteOptions {
         if self.collects_garbage {
             forced = forced.with(Feature::Collection);
         }
-        let mut plan = std::iter::repeat_with(|| SeedPlan::draw_with(rng.next_u64(), forced))
+        let mut plan = std::iter::repeat_with(|| SeedPlan::draw_mixed(rng.next_u64(), forced))
             .find(|plan| plan.members == nodes)
             .expect("the iterator is infinite");
-        // Real bodies would take minutes on the links that suit the simulator's tiny ones.
-        (plan.clients, plan.wide_area) = (0, None);
+        plan.clients = 0;
         plan.partition_bits = rng.between(2, 4) as u8;
         plan.fault_count = if self.only_cuts_links { 20 } else { rng.between(2, 16) };
         if let Some(hardware) = self.hardware {

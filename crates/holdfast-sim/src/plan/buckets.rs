@@ -1,11 +1,37 @@
 //! The buckets of the plain clients: their keys, and quorums that survive the losses of the run.
 
-use super::{BucketPlan, ContextStyle, SeedPlan};
+use super::SeedPlan;
 use crate::factors::Feature;
 use crate::rng::{Rng, Stream};
 
 /// Keys of a bucket in a run with codes. Few keys are overwritten often, which leaves garbage to collect.
 const CODED_KEYS_MAX: usize = 24;
+
+/// Which contexts clients use in a bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ContextStyle {
+    /// Mostly none, as S3 clients do.
+    Blind,
+    /// Mostly that of a read, sometimes an old one.
+    Contexts,
+    Mixed,
+    /// One key, with contexts that cover nothing: siblings pile up until writes are refused.
+    Storm,
+}
+
+/// A bucket of the run.
+#[derive(Clone, Debug)]
+pub struct BucketPlan {
+    pub name: String,
+    pub shards: u16,
+    pub n: u8,
+    pub r: u8,
+    pub w: u8,
+    pub keys: Vec<String>,
+    pub style: ContextStyle,
+    /// Whether stand-ins replace homes that are away.
+    pub sloppy: bool,
+}
 
 impl SeedPlan {
     /// Gives the buckets quorums that survive the losses of the run, and fit its codes.

@@ -1,11 +1,10 @@
 //! Which disks share a host, and which hosts a layout can lose (rule K6).
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use holdfast_core::layout::{Layout, N_ALL, N_RAISED, ZoneSettings};
+use holdfast_core::layout::{Layout, N_ALL, N_RAISED};
 use holdfast_core::types::ids::{NodeId, Partition};
-use holdfast_core::types::quorum::{ZoneRule, majority};
+use holdfast_core::types::quorum::majority;
 
 use super::{JOINERS_MAX, NEW_DISKS, SeedPlan, Shape};
 use crate::factors::{FactorSet, FaultKind, Feature};
@@ -59,26 +58,6 @@ impl SeedPlan {
         self.successors_count = largest.unwrap_or(0).max(NEW_DISKS);
         if !self.hosts.is_empty() {
             self.hosts.resize(self.machines(), 0);
-        }
-    }
-
-    /// Whether the layout requires a second zone (rule Z2). All hosts then stay in one zone, or beside a witness each in its
-    /// own. So that rule must change nothing: hosts still count, and no write fails for lack of a zone.
-    pub(crate) const fn requires_zones(&self) -> bool {
-        self.counts_zones && !self.hosts.is_empty()
-    }
-
-    pub(super) fn with_zone_rule(&self, layout: Arc<Layout>) -> Arc<Layout> {
-        if self.requires_zones() {
-            let zones = ZoneSettings {
-                rule: ZoneRule::Required,
-                ..ZoneSettings::default()
-            };
-            Arc::new(Layout::clone(&layout).with_zone_settings(zones))
-        } else if self.counts_zones {
-            Arc::new(Layout::clone(&layout).counting_zones())
-        } else {
-            layout
         }
     }
 

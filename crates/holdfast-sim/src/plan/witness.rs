@@ -5,7 +5,7 @@
 
 use holdfast_core::layout::Member;
 
-use super::{members_min, numbered_member};
+use super::{Setting, members_min, numbered_member};
 use crate::factors::{FactorSet, FaultKind, Feature};
 use crate::rng::{Rng, Stream};
 
@@ -76,12 +76,13 @@ impl Origin {
 }
 
 impl WitnessPlan {
-    pub(super) fn draw(seed: u64, factors: FactorSet) -> Option<Self> {
+    pub(super) fn draw(seed: u64, factors: FactorSet, setting: Option<Setting>) -> Option<Self> {
+        let is_fixed = setting == Some(Setting::FoundedWitness);
         let mut rng = factors.has(Feature::Witness).then(|| Rng::new(seed, Stream::Witness))?;
         let weights = if factors.has(Feature::Erasure) {
             // A witness forbids codes, so they come first.
             [0, 50, 25, 25]
-        } else if factors.has(FaultKind::HostLost) {
+        } else if factors.has(FaultKind::HostLost) || is_fixed {
             [1, 0, 0, 0]
         } else {
             [45, 25, 18, 12]
@@ -96,7 +97,7 @@ impl WitnessPlan {
         // These two faults need five members only where every member votes.
         let founders_min = members_min(factors.without(FaultKind::ShiftingOutage).without(FaultKind::HostLost));
         let fitting = SERVERS.map(|(servers, weight)| weight * u64::from(origin.founders(servers) >= founders_min));
-        let changes_roles = rng.per_mille(400);
+        let changes_roles = rng.per_mille(400) && !is_fixed;
         Some(Self {
             servers: SERVERS[rng.weighted(&fitting)].0,
             origin,

@@ -315,6 +315,7 @@ impl World {
 
     pub(super) fn answer(&mut self, monitor: &mut Monitor, member: usize, token: ClientToken, answer: Answer) {
         let in_flight = self.in_flight.remove(&token);
+        self.note_lack_of_zones(monitor, member, &answer);
         self.check_answer(monitor, member, token, in_flight, &answer);
         monitor.trace.mix([self.now_us, member as u64, 2, token.0]);
         monitor.trace.line(self.now_us, || {

@@ -4,6 +4,7 @@ use holdfast_core::node::EndCause;
 
 use super::absence::EARLY_CHANGES_US;
 use super::{Event, World};
+use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::plan::FaultKind;
 
@@ -62,7 +63,12 @@ impl World {
                 } else {
                     over_us
                 };
-                let earliest_us = if has_backup { over_us / 3 } else { 0 };
+                // The operator needs some time to turn on the autopilot, and to give it a spare.
+                let earliest_us = if has_backup || changes.has_autopilot {
+                    over_us / 3
+                } else {
+                    0
+                };
                 let at_us = self.now_us + self.change_rng.between(earliest_us, over_us * 2 / 3);
                 self.queue.push(at_us, Event::VictimDies);
             }
@@ -132,7 +138,7 @@ impl World {
             FaultKind::HostPowerCut => return self.cut_power_of_host(monitor, member, lasts_us),
             FaultKind::HostLost => return self.lose_host(monitor, lasts_us / 2),
             FaultKind::HostCutOff => links = self.links_of_host(member),
-            FaultKind::Partition => links = self.two_sides(member),
+            FaultKind::Partition => links = self.two_sides(monitor, member),
             FaultKind::Deaf => links = self.links_into(member),
             FaultKind::OneWayCut => links = vec![(member, self.draw_peer(member))],
             FaultKind::Loss | FaultKind::LateDelivery | FaultKind::Duplication | FaultKind::Reorder => {
@@ -339,10 +345,17 @@ impl World {
         }
     }
 
-    /// Both directions of every link between two groups of members. `member` is in the first group.
-    fn two_sides(&mut self, member: usize) -> Vec<(usize, usize)> {
-        let count = self.plan.machines_under_faults();
-        let mut side: Vec<bool> = (0..count).map(|_| self.fault_rng.per_mille(400)).collect();
+    /// Both directions of every link between two groups of members. `member` is in the first group. Where its site has
+    /// several founders, that group is mostly the site.
+    fn two_sides(&mut self, monitor: &mut Monitor, member: usize) -> Vec<(usize, usize)> {
+        let (count, sites) = (self.plan.machines_under_faults(), self.plan.sites());
+        let mut side = Vec::from_iter(sites[..count].iter().map(|site| *site == sites[member]));
+        let founders_count = side[..self.plan.members].iter().filter(|is_inside| **is_inside).count();
+        if (2..self.plan.members).contains(&founders_count) && self.fault_rng.per_mille(600) {
+            monitor.coverage.note(Situation::ZonesCutOff);
+        } else {
+            side.fill_with(|| self.fault_rng.per_mille(400));
+        }
         side[member] = true;
         if side.iter().all(|side| *side) {
             side[(member + 1) % count] = false;

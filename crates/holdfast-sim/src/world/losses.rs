@@ -24,7 +24,7 @@ use crate::checkers::layouts::epochs;
 use crate::coverage::Situation;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
-use crate::plan::FaultKind;
+use crate::plan::{FaultKind, Setting};
 use crate::promise::Promise;
 
 /// The longest time for which the surviving machines stay off, if they restart.
@@ -95,7 +95,8 @@ impl World {
             return false;
         };
         let [of_disks, of_hosts] = self.losses_of(budget.disks, budget.hosts);
-        let takes_hosts = budget.hosts > 0 && self.loss_rng.per_mille(500);
+        let wants_server = self.plan.is_set_to(Setting::FoundedWitness);
+        let takes_hosts = wants_server || budget.hosts > 0 && self.loss_rng.per_mille(500);
         let mut of_zones = self.promised_zones(reader, budget);
         of_zones.retain(|zone| (2..=self.plan.successors().len()).contains(&zone.iter().count()));
         let mut losses = match (takes_zone, takes_hosts) {
@@ -103,6 +104,7 @@ impl World {
             (false, true) => of_hosts,
             (false, false) => of_disks,
         };
+        losses.retain(|loss| !wants_server || loss.iter().all(|disk| !self.layout.is_witness(self.ids[disk])));
         // No node can count rot that it has not found, so the rotting disk is one of those that are lost. So is a disk that
         // was refilled, because it may have copied a damaged register as damaged (rule C6).
         let has_rotted = monitor.coverage.count(Situation::Rotted) > 0;

@@ -227,7 +227,8 @@ impl World {
                 member
             })
             .collect();
-        let uplinks = plan.wide_area.map(|wide_area| Uplinks::new(wide_area, plan.sites()));
+        let uplinks = (plan.zones.wide_area)
+            .map(|wide_area| Uplinks::new(wide_area, plan.sites()).limited_to(plan.zones.settings.uplink_bytes_per_s));
         let mut world = Self {
             now_us: 0,
             members,
@@ -377,7 +378,8 @@ impl World {
     ) -> ClientToken {
         self.next_token += 1;
         let token = ClientToken(self.next_token);
-        let request = Box::new(request);
+        let mut request = Box::new(request);
+        let patience_us = patience_us + self.extend_deadline(&mut request);
         let arrival_us = self.now_us + self.rng.between(50, 500);
         self.in_flight.insert(
             token,

@@ -151,15 +151,12 @@ impl World {
         if plan.has_autopilot && layout.settings().replace_after_ms != REPLACE_AFTER_MS {
             return Some((Situation::Updates, vec![Tune(settings)]));
         }
-        if plan.has_autopilot && (dead.is_some() || has_hung_disk) {
-            return None;
-        }
         if plan.has_autopilot {
             // Operators leave the victim and one spare to the autopilot.
             if let Some(unborn) = unborn.filter(|_| layout.with_role(MemberRole::Spare).is_empty()) {
                 return Some(join(self.plan.member(unborn.0)));
             }
-            if old == self.ids[self.plan.victim()] {
+            if dead.is_some() || has_hung_disk || old == self.ids[self.plan.victim()] {
                 return None;
             }
         }
@@ -179,7 +176,7 @@ impl World {
                 (Situation::Drains, second.into_iter().chain([old]).map(Drain).collect())
             }
             4 => {
-                let zone_count = if self.plan.requires_zones() { 1 } else { 4 };
+                let zone_count = if self.plan.keeps_one_zone() { 1 } else { 4 };
                 let (zone, capacity_bytes) = (format!("zone-{}", rng.below(zone_count)), rng.between(1, 8) << 38);
                 // Beside a witness a member keeps its kind. A disk also keeps its zone: zones go before hosts (rule L1), so
                 // a server in two zones could get both copies of a chunk.
