@@ -248,6 +248,29 @@ fn a_leaving_member_hands_over_the_intact_body_of_a_damaged_copy() {
     assert!(are_readable(&mut cluster, 0, &["k0"]));
 }
 
+/// A former home could not read one body of a key. It counted the whole row as handed over, and dropped it together with
+/// an intact sibling that no home had.
+#[test]
+fn a_former_home_hands_over_the_sibling_beside_a_rotten_body() {
+    let mut cluster = filled(3, 1, None);
+    let shared_body = rows(&cluster, 2, Space::Bodies, is_k0).remove(0);
+    cluster.isolate(2);
+    let concurrent = Put {
+        context: Some(Context::new()),
+        w: Some(1),
+        ..object("k0")
+    };
+    write(&mut cluster, 2, concurrent);
+    assert!(cluster.nodes[2].1.corrupt(Space::Bodies, &shared_body));
+    change(&mut cluster, &[replace(2, 3)]);
+    // A repair of the key would otherwise be quicker than the handover.
+    cluster.loses = |from, _, message| from == 2 && matches!(message, Message::Read { .. });
+    [0, 1, 3].into_iter().for_each(|other| cluster.join(2, other));
+    cluster.pass_ms(2 * MINUTE_MS);
+    assert_eq!(members(&cluster, 0), [0, 1, 3]);
+    assert!(matches!(get(&mut cluster, 0, "k0"), Answer::Got(got) if got.bodies.len() == 2));
+}
+
 #[test]
 fn a_body_that_is_rotten_everywhere_holds_up_no_drain() {
     for is_record_rotten in [false, true] {

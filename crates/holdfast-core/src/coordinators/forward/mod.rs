@@ -221,7 +221,8 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         }
         self.attempt.refused();
         self.refusals += 1;
-        if self.begins_again(step) {
+        // A quorum has shown that the upload is closed, which no layout changes. Asking all homes again would only cost time.
+        if fault != WriteFault::NoSuchUpload && self.begins_again(step) {
             return Progress::Done;
         }
         if self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {

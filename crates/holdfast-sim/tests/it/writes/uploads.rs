@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use holdfast_core::config::MESSAGE_LIFE_MS;
+use holdfast_core::layout::{LayoutEdit, LayoutSettings};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::garbage::GcRequest;
@@ -17,12 +18,12 @@ use holdfast_core::wire::request::{
     Answer, PutValue, Request, Upload, UploadPart, UploadState, UploadStep, WriteChunk, WriteFault,
 };
 
-use crate::members::MINUTE_MS;
+use crate::members::{MINUTE_MS, edits};
 use crate::one_key::{
     acknowledged, chunk, damage, four_nodes, four_nodes_with_bucket, has_chunk, must_put, place, read, roles, row_of,
     value,
 };
-use crate::small_cluster::{SmallCluster, chunked_value, key, must_hold, settings};
+use crate::small_cluster::{SmallCluster, chunked_value, key, must_hold, node_at, settings};
 
 const UPLOAD: UploadId = UploadId(77);
 
@@ -100,6 +101,30 @@ fn a_repeated_completion_on_an_outdated_home_replaces_no_later_write() {
         let answer = cluster.ask(c, completion());
         matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::NoSuchUpload)
             && read(cluster, a, 2) == ["later"]
+    });
+}
+
+/// Each home answered a late repetition of a completion with `NoSuchUpload`. After each change of the layout the forwarding
+/// node asked them all again, so a series of changes made the request time out.
+#[test]
+fn changes_of_the_layout_do_not_delay_the_refusal_of_a_completion() {
+    must_hold(four_nodes_with_bucket(None), |cluster, [a, _, _, other]| {
+        create(cluster, a, settings(2));
+        complete(cluster, a);
+        must_put(cluster, 1, a, value("later"));
+        cluster.delay(|_, _, message| matches!(message, Message::ForwardReply { .. }));
+        cluster.begin(7, other, completion());
+        for round in 1..=3 {
+            let settings = LayoutSettings {
+                move_bytes_per_s: round << 20,
+                ..cluster.nodes[a].0.layout().settings()
+            };
+            cluster.change(a, edits(&[LayoutEdit::Tune(settings)])).expect("chosen");
+            cluster.pass_ms(500);
+            let (from, to, refusal) = cluster.delayed.pop().expect("a home has answered");
+            cluster.deliver(to, vec![(node_at(from), refusal)]);
+        }
+        matches!(&cluster.answers()[..], [Answer::WriteFailed(error)] if error.fault == WriteFault::NoSuchUpload)
     });
 }
 
