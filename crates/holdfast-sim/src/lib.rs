@@ -27,6 +27,7 @@ pub mod uplinks;
 // Layer: the simulated machines, disks and network.
 pub mod damaged_store;
 pub mod hard_disk;
+pub mod traffic;
 pub mod world;
 
 // Layer: judging the nodes by the true history and by the world.
@@ -38,7 +39,6 @@ mod clients;
 mod read_back;
 mod rounds;
 pub mod seed;
-pub mod traffic;
 mod versions;
 pub mod workload;
 mod workloads;

@@ -50,7 +50,9 @@ usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seed
                                                                       every planted flaw breaks it
        cargo xtask sim --traffic [--nodes N]                          count what each node sends among 10, 100 and 255
                                                                       members, or among N
-       cargo xtask sim --traffic --disks [--nodes N]                  the same among 12, 48, 96 and 252 disks, twelve a host";
+       cargo xtask sim --traffic --disks [--nodes N]                  the same among 12, 48, 96 and 252 disks, twelve a host
+       cargo xtask sim --catch-up                                     measure the bytes and the time with which a site
+                                                                      catches up over a thin link";
 
 /// The largest ring that `--chord` measures has 2 to this power nodes.
 const CHORD_SIZES: u64 = 14;
@@ -73,7 +75,7 @@ const SHORTHANDS: [(&str, Feature); 5] = [
 
 /// The other options without a value, and those with one.
 const FLAGS: &str =
-    "--both --chord --disks --every-pair --fail-fast --hashes --pairs --planted --record --trace --traffic";
+    "--both --catch-up --chord --disks --every-pair --fail-fast --hashes --pairs --planted --record --trace --traffic";
 const OPTIONS: &str =
     "--from --jobs --nodes --only --planted-fault --seed --seeds --sizes --starts --storms --with --without";
 
@@ -191,6 +193,12 @@ fn act(arguments: &Arguments) -> Result<bool, UsageError> {
             None => planted(arguments, &faults, jobs)?,
             Some(starts) => medians(&faults, from, starts, jobs),
         });
+    }
+    if arguments.flag("--catch-up") {
+        for outage in traffic::catch_up::Outage::all() {
+            println!("{}", outage.measure());
+        }
+        return Ok(true);
     }
     if let Some(count) = arguments.number("--storms")? {
         return Ok(invariant::print(count));

@@ -67,6 +67,10 @@ listed_enum! {
         AllHomesRead,
         /// After all faults have ended, all homes hold the same.
         Converged,
+        /// A site that returns gets each byte that it has missed about once (rules A1, Z1).
+        MissedBytesCrossOnce,
+        /// That catch-up ends, and uses most of a thin or long link (rules A1, Z1).
+        CatchUpFillsLink,
         /// After all faults have ended, every request is answered, and then the cluster becomes silent.
         Responsive,
         /// A healthy member that can be reached is not seen as down (rules F1 to F3).

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use holdfast_core::node::EndCause;
 
 use crate::checkers::converged::has_uneven_tombstone;
+use crate::checkers::healing_cost;
 use crate::checkers::members::membership::DEAD_WITHIN_US;
 use crate::coverage::{Coverage, Situation};
 use crate::factors::Feature;
@@ -15,6 +16,7 @@ use crate::promise::{Promise, Violation};
 use crate::rng::{Rng, Stream};
 use crate::seed::{RunOptions, SeedReport};
 use crate::trace::Trace;
+use crate::traffic::catch_up::Outage;
 use crate::workloads::Workloads;
 use crate::world::{World, WorldStep};
 
@@ -69,6 +71,8 @@ const RETRYING_US: u64 = 360_000_000;
 const DEGRADED_US: u64 = 6_000_000;
 /// How long clients go on working once the recovery has begun.
 const RECOVERY_UNDER_LOAD_US: u64 = 6_000_000;
+/// One seed in so many measures a catch-up. The seeds of `ci` thus meet every kind of outage.
+const CATCH_UP_EVERY_SEEDS: u64 = 5;
 /// More events in one seed mean an endless loop.
 const EVENTS_MAX: u64 = 20_000_000;
 
@@ -141,6 +145,7 @@ impl Run {
         }
         if !self.is_over() {
             self.check_effort();
+            self.catch_up();
         }
         self.monitor.kept(Promise::NoPanic);
         SeedReport {
@@ -422,6 +427,15 @@ impl Run {
         self.until("write again", FINISHING_US_MAX, |run| {
             run.workloads.all(|clients| clients.has_probed())
         });
+    }
+
+    /// Some seeds also measure the cost of one outage, on a cluster of its own.
+    fn catch_up(&mut self) {
+        if self.seed.is_multiple_of(CATCH_UP_EVERY_SEEDS) {
+            let outages = Outage::all();
+            let outage = outages[(self.seed / CATCH_UP_EVERY_SEEDS % outages.len() as u64) as usize];
+            healing_cost::check(&mut self.monitor, self.world.now_us, &outage.measure());
+        }
     }
 
     fn is_over(&self) -> bool {

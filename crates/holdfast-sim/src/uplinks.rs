@@ -26,7 +26,8 @@ pub struct QueuedTransfer {
     pub from: usize,
     pub to: usize,
     pub envelope: Envelope,
-    transfer: Transfer,
+    /// `None`: the sender is not told that this message waits.
+    transfer: Option<Transfer>,
     queued_us: u64,
     /// When the limit lets it leave.
     due_us: u64,
@@ -107,9 +108,16 @@ impl Uplinks {
 
     /// Queues a transfer between sites, and gives any other message back.
     pub fn queue(&mut self, now_us: u64, from: usize, to: usize, envelope: Envelope) -> Option<Envelope> {
-        let Some(transfer) = Transfer::of(&envelope.message).filter(|_| self.are_apart(from, to)) else {
+        if Transfer::of(&envelope.message).is_none() || !self.are_apart(from, to) {
             return Some(envelope);
-        };
+        }
+        self.push(now_us, from, to, envelope);
+        None
+    }
+
+    /// Queues a message between sites, whether or not it is a transfer.
+    pub fn push(&mut self, now_us: u64, from: usize, to: usize, envelope: Envelope) {
+        let transfer = Transfer::of(&envelope.message);
         if self.next_us().is_none() {
             self.report_us = now_us + REPORT_EVERY_US;
         }
@@ -127,13 +135,12 @@ impl Uplinks {
             .waiting
             .push_back(queued);
         self.begin_next(self.sites[from], now_us);
-        None
     }
 
     fn begin_next(&mut self, site: usize, now_us: u64) {
         let uplink = self.uplinks.entry(site).or_default();
         let rank = |it: &QueuedTransfer| {
-            let is_piece = !matches!(it.transfer, Transfer::Record(_));
+            let is_piece = matches!(it.transfer, Some(Transfer::Piece(_) | Transfer::Reply(_)));
             (is_piece, DiskClass::of_request(it.envelope.header.request))
         };
         let due = uplink.waiting.iter().enumerate().filter(|(_, it)| it.due_us <= now_us);
@@ -145,7 +152,7 @@ impl Uplinks {
             let bytes = (head.len() + payload.len()) as u64;
             self.crossed_bytes += bytes;
             let bytes_per_s = match next.transfer {
-                Transfer::Record(_) => self.wide_area.bytes_per_s.max(RECORD_BYTES_PER_S_MIN),
+                Some(Transfer::Record(_)) => self.wide_area.bytes_per_s.max(RECORD_BYTES_PER_S_MIN),
                 _ => self.wide_area.bytes_per_s,
             };
             uplink.sending = Some((next, now_us + bytes * 1_000_000 / bytes_per_s));
@@ -154,7 +161,7 @@ impl Uplinks {
 
     pub fn withdraw(&mut self, from: usize, to: usize, op: OpId) {
         for uplink in self.uplinks.values_mut() {
-            (uplink.waiting).retain(|it| (it.from, it.to, it.transfer) != (from, to, Transfer::Piece(op)));
+            (uplink.waiting).retain(|it| (it.from, it.to, it.transfer) != (from, to, Some(Transfer::Piece(op))));
         }
     }
 
@@ -202,8 +209,9 @@ impl Uplinks {
         self.report_us = now_us + REPORT_EVERY_US;
         for uplink in self.uplinks.values() {
             for it in uplink.sending.iter().map(|(it, _)| it).chain(&uplink.waiting) {
+                let Some(transfer) = it.transfer else { continue };
                 let report: &mut LinkReport = reports.entry((it.from, it.to)).or_default();
-                report.transfers.push(it.transfer);
+                report.transfers.push(transfer);
                 report.waited_us = report.waited_us.max(now_us - it.queued_us);
             }
         }

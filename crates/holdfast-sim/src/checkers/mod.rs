@@ -9,6 +9,7 @@ pub mod chunks;
 pub mod converged;
 pub mod evidence;
 pub mod garbage;
+pub mod healing_cost;
 pub mod layouts;
 pub mod members;
 pub mod reads;

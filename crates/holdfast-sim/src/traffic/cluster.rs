@@ -1,4 +1,4 @@
-//! Nodes on a network without faults, whose messages are counted.
+//! Nodes whose messages are counted. The network loses nothing, unless a whole site is cut off.
 //!
 //! The simulator's `World` does not fit here: its checkers inspect every pair of members each second,
 //! and it leaves out the timers of comparisons and garbage collection.
@@ -14,6 +14,7 @@ use holdfast_core::types::ids::{ActorId, ClusterId, NodeId, Partition, RequestId
 use holdfast_core::types::storage::Storage;
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::{ClientToken, Effect};
+use holdfast_core::wire::message::Envelope;
 use holdfast_core::wire::request::{Answer, ClientRequest, Request};
 use holdfast_store::MemoryStore;
 
@@ -21,6 +22,7 @@ use super::counts::TrafficCounts;
 use crate::hard_disk::input_of;
 use crate::rng::{Rng, Stream};
 use crate::truth::EPOCH_MS;
+use crate::uplinks::{Uplinks, WideArea};
 use crate::world::queue::EventQueue;
 
 /// A fifth of the default, so that the gate takes one minute and a measurement sees a whole collection.
@@ -31,6 +33,9 @@ const DEAD_WAIT_MS: u64 = 12_000;
 
 /// The time that a message takes, and an operation of a disk.
 const LATENCY_US: u64 = 500;
+
+/// A message up to this size overtakes the queue of an uplink, because connections share a link packet by packet.
+const OVERTAKING_BYTES_MAX: usize = 1_000;
 
 pub(super) const SECOND_US: u64 = 1_000_000;
 
@@ -51,6 +56,10 @@ pub(super) struct CountedCluster {
     now_us: u64,
     last_request: u64,
     counts: TrafficCounts,
+    /// `None`: the zones are as close as any two members.
+    uplinks: Option<Uplinks>,
+    /// The members that are cut off from the others.
+    away: Vec<usize>,
 }
 
 impl CountedCluster {
@@ -80,6 +89,8 @@ impl CountedCluster {
             now_us: 0,
             last_request: 0,
             counts: TrafficCounts::new(count),
+            uplinks: None,
+            away: Vec::new(),
         }
     }
 
@@ -91,7 +102,7 @@ impl CountedCluster {
     }
 
     /// Plans a client's request to a node.
-    pub(super) fn submit(&mut self, at: usize, after_us: u64, what: Request) {
+    pub(super) fn submit(&mut self, at: usize, after_us: u64, what: Request) -> RequestId {
         self.last_request += 1;
         let request = ClientRequest {
             request: RequestId(self.last_request.into()),
@@ -100,6 +111,45 @@ impl CountedCluster {
         };
         let input = Input::Client(ClientToken(self.last_request), request);
         self.inputs.push(self.now_us + after_us, (at, input));
+        RequestId(self.last_request.into())
+    }
+
+    pub(super) fn store(&self, node: NodeId) -> &MemoryStore {
+        &self.members[node.0 as usize - 1].store
+    }
+
+    /// Puts each zone behind an uplink, and lets the members measure their distances.
+    pub(super) fn spread(&mut self, wide_area: WideArea) {
+        let members = self.layout.members();
+        let first_in = |zone: &String| members.iter().position(|other| other.zone == *zone).unwrap_or(0);
+        let uplinks = Uplinks::new(wide_area, members.iter().map(|of| first_in(&of.zone)).collect());
+        for (from, to) in pairs(members.len()) {
+            let pinged = Input::Pinged(node_at(to), uplinks.round_trip_us(from, to));
+            self.inputs.push(self.now_us, (from, pinged));
+        }
+        self.uplinks = Some(uplinks);
+    }
+
+    /// Takes the uplinks away, with all that waits for them, so that clients write quickly.
+    pub(super) fn gather(&mut self) {
+        self.uplinks = None;
+    }
+
+    /// Cuts these members off from the others, and reconnects those that were cut off before.
+    pub(super) fn set_away(&mut self, away: &[NodeId]) {
+        let before = std::mem::replace(&mut self.away, away.iter().map(|id| id.0 as usize - 1).collect());
+        for (from, to) in pairs(self.members.len()) {
+            let input = match (before.contains(&from) != before.contains(&to), self.is_cut(from, to)) {
+                (false, true) => Input::PeerDown(node_at(to)),
+                (true, false) => Input::PeerUp(node_at(to)),
+                _ => continue,
+            };
+            self.inputs.push(self.now_us, (from, input));
+        }
+    }
+
+    fn is_cut(&self, from: usize, to: usize) -> bool {
+        self.away.contains(&from) != self.away.contains(&to)
     }
 
     /// Gives each member's disk a different latency, evenly spaced up to `longest_us`.
@@ -139,17 +189,60 @@ impl CountedCluster {
     }
 
     pub(super) fn run_for_s(&mut self, seconds: u64) {
-        let until_us = self.now_us + seconds * SECOND_US;
-        while self.inputs.next_at_us().is_some_and(|at_us| at_us < until_us)
-            && let Some((at_us, (at, input))) = self.inputs.pop()
-        {
+        self.run_for_us(seconds * SECOND_US);
+    }
+
+    pub(super) fn run_for_us(&mut self, time_us: u64) {
+        let until_us = self.now_us + time_us;
+        loop {
+            let uplinks_us = self.uplinks.as_ref().and_then(Uplinks::next_us);
+            let next_us = self.inputs.next_at_us().into_iter().chain(uplinks_us).min();
+            let Some(at_us) = next_us.filter(|at_us| *at_us < until_us) else {
+                break;
+            };
             self.now_us = at_us;
-            // A timer that an earlier one has replaced stays in the queue.
-            if !matches!(input, Input::Timer) || self.members[at].timer_us.take_if(|us| *us == at_us).is_some() {
+            if uplinks_us == Some(at_us) {
+                self.advance_uplinks();
+            } else if let Some((_, (at, input))) = self.inputs.pop()
+                // A timer that an earlier one has replaced stays in the queue.
+                && (!matches!(input, Input::Timer) || self.members[at].timer_us.take_if(|us| *us == at_us).is_some())
+            {
                 self.feed(at, input);
             }
         }
         self.now_us = until_us;
+    }
+
+    fn advance_uplinks(&mut self) {
+        let now_us = self.now_us;
+        while let Some(sent) = self.uplinks.as_mut().and_then(|uplinks| uplinks.take_sent(now_us)) {
+            self.deliver(sent.from, sent.to, Input::Peer(node_at(sent.from), sent.envelope));
+        }
+        let reports = self.uplinks.as_mut().map(|uplinks| uplinks.take_reports(now_us));
+        for ((from, to), report) in reports.into_iter().flatten() {
+            self.inputs.push(now_us, (from, Input::Link(node_at(to), report)));
+        }
+    }
+
+    fn send(&mut self, from: usize, to: usize, envelope: Envelope) {
+        if self.is_cut(from, to) {
+            return;
+        }
+        let bytes = self.counts.add_message(self.now_us, from, &envelope);
+        if let Some(uplinks) = self.uplinks.as_mut().filter(|uplinks| uplinks.are_apart(from, to)) {
+            self.counts.crossed_bytes += bytes as u64;
+            if bytes > OVERTAKING_BYTES_MAX {
+                return uplinks.push(self.now_us, from, to, envelope);
+            }
+        }
+        self.deliver(from, to, Input::Peer(node_at(from), envelope));
+    }
+
+    fn deliver(&mut self, from: usize, to: usize, input: Input) {
+        if !self.is_cut(from, to) {
+            let distance_us = self.uplinks.as_ref().map_or(0, |it| it.round_trip_us(from, to) / 2);
+            self.inputs.push(self.now_us + LATENCY_US + distance_us, (to, input));
+        }
     }
 
     fn feed(&mut self, at: usize, input: Input) {
@@ -181,19 +274,21 @@ impl CountedCluster {
     }
 
     fn carry_out(&mut self, at: usize, effect: Effect) {
-        let (to, input) = match effect {
-            Effect::Send(to, envelope) => {
-                self.counts.add_message(self.now_us, at, &envelope);
-                (to, Input::Peer(node_at(at), envelope))
+        match effect {
+            Effect::Send(to, envelope) => self.send(at, to.0 as usize - 1, envelope),
+            Effect::Withdraw { to, op, .. } => {
+                if let Some(uplinks) = &mut self.uplinks {
+                    uplinks.withdraw(at, to.0 as usize - 1, op);
+                }
             }
             Effect::Datagram(to, datagram) => {
                 self.counts.add_datagram(at, &datagram);
-                (to, Input::Datagram(node_at(at), datagram))
+                self.deliver(at, to.0 as usize - 1, Input::Datagram(node_at(at), datagram));
             }
-            Effect::Load(token, _) => return self.inputs.push(self.now_us, (at, Input::Loaded(token, Ok(())))),
+            Effect::Load(token, _) => self.inputs.push(self.now_us, (at, Input::Loaded(token, Ok(())))),
             Effect::Code(op, job) => {
                 let coded = Input::Coded(op, holdfast_erasure::run(&job));
-                return self.inputs.push(self.now_us, (at, coded));
+                self.inputs.push(self.now_us, (at, coded));
             }
             Effect::Answer(_, Answer::WriteFailed(_) | Answer::ReadFailed(_))
             | Effect::Notice(_)
@@ -204,15 +299,18 @@ impl CountedCluster {
             | Effect::AskReadOnlyDisks(..)
             | Effect::StartAgain => panic!("n{at} has no fault, but says {effect:?}"),
             Effect::Answer(..)
-            | Effect::Withdraw { .. }
             | Effect::Found(..)
             | Effect::RegistryChanged(_)
             | Effect::LayoutChanged(_)
             | Effect::LayoutAnswer(..)
-            | Effect::Event(_) => return,
-        };
-        self.inputs.push(self.now_us + LATENCY_US, (to.0 as usize - 1, input));
+            | Effect::Event(_) => {}
+        }
     }
+}
+
+/// All ordered pairs of different members.
+fn pairs(members: usize) -> impl Iterator<Item = (usize, usize)> {
+    (0..members).flat_map(move |from| (0..members).filter(move |to| *to != from).map(move |to| (from, to)))
 }
 
 const fn node_at(at: usize) -> NodeId {

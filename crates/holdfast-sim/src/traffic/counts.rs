@@ -103,6 +103,8 @@ pub struct TrafficCounts {
     sent: Vec<[Volume; TrafficKind::ALL.len()]>,
     /// Batches that all nodes together wrote to their disks.
     pub batches: u64,
+    /// The bytes of all messages between sites, without datagrams.
+    pub(super) crossed_bytes: u64,
     /// How often a chosen layout was sent.
     pub(super) layouts: u64,
     /// The moments at which a collector sent requests.
@@ -114,12 +116,14 @@ impl TrafficCounts {
         Self {
             sent: vec![Default::default(); members],
             batches: 0,
+            crossed_bytes: 0,
             layouts: 0,
             gc_requests_us: BTreeSet::new(),
         }
     }
 
-    pub(super) fn add_message(&mut self, now_us: u64, sender: usize, envelope: &Envelope) {
+    /// Counts a message, and returns its size.
+    pub(super) fn add_message(&mut self, now_us: u64, sender: usize, envelope: &Envelope) -> usize {
         if matches!(envelope.message, Message::GcRequest { ref ask, .. } if *ask != GcRequest::Comparable) {
             self.gc_requests_us.insert(now_us);
         }
@@ -128,6 +132,7 @@ impl TrafficCounts {
         }
         let (head, payload) = encode(envelope);
         self.add(sender, TrafficKind::of(&envelope.message), head.len() + payload.len());
+        head.len() + payload.len()
     }
 
     pub(super) fn add_datagram(&mut self, sender: usize, datagram: &[u8]) {

@@ -9,8 +9,8 @@ use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_ke
 use holdfast_core::types::bucket::{
     Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
 };
-use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
-use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId};
+use holdfast_core::types::content::{INLINE_BYTES_MAX, Manifest, ManifestPart, StoredBody};
+use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId, RequestId};
 use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{Get, List, Listed, Put, PutValue, ReadChunk, Request, WantedBodies, WriteChunk};
 
@@ -29,13 +29,16 @@ const CHUNKS_PER_BODY: u32 = 2;
 /// A large body may be committed for a day, as on real nodes.
 const COMMIT_DEADLINE_MS: u64 = EPOCH_MS + 24 * 3_600_000;
 
+/// Enough time for a chunk and its record while all members are close.
+const STORING_US: u64 = 20_000;
+
 const DELETE_EVERY_S: u64 = 5;
 const LARGE_EVERY_S: u64 = 10;
 const LIST_EVERY_S: u64 = 60;
 const KEYS_PER_PAGE: u32 = 100;
 
 pub(super) struct SteadyLoad {
-    settings: BucketSettings,
+    pub(super) settings: BucketSettings,
     members: u64,
     second: u64,
 }
@@ -87,7 +90,14 @@ impl SteadyLoad {
     /// Makes one body garbage. Its chunks are not written, which changes no message of its collection.
     pub(super) fn overwrite_large_object(&self, cluster: &mut CountedCluster) {
         for part in [1, 2].map(PartId) {
-            cluster.submit(0, 0, self.put(self.key("large".into()), object(chunked_body(part))));
+            cluster.submit(
+                0,
+                0,
+                self.put(
+                    self.key("large".into()),
+                    object(chunked_body(part, CHUNKS_PER_BODY, CHUNK_BYTES)),
+                ),
+            );
             cluster.run_for_s(1);
         }
     }
@@ -134,15 +144,7 @@ impl SteadyLoad {
         let (settings, key) = (self.settings, self.key(format!("large/{client}")));
         let part = PartId((self.second / LARGE_EVERY_S * self.members + client + 1).into());
         let chunks = (0..CHUNKS_PER_BODY).map(|index| ChunkId { part, index });
-        let write = |id| {
-            Request::WriteChunk(WriteChunk {
-                settings,
-                owner: key.clone(),
-                id,
-                commit_deadline_ms: COMMIT_DEADLINE_MS,
-                body: CHUNK,
-            })
-        };
+        let write = |id| self.write_chunk(key.clone(), id, CHUNK);
         let read = |id| {
             Request::ReadChunk(ReadChunk {
                 settings,
@@ -154,10 +156,35 @@ impl SteadyLoad {
         };
         match self.second % LARGE_EVERY_S {
             0 => chunks.map(write).collect(),
-            1 => vec![self.put(key, object(chunked_body(part)))],
+            1 => vec![self.put(key, object(chunked_body(part, CHUNKS_PER_BODY, CHUNK_BYTES)))],
             2 => chunks.map(read).chain([self.get(key)]).collect(),
             _ => Vec::new(),
         }
+    }
+
+    /// Stores an object through the first member within [`STORING_US`], and returns the id of its put. A body that is too
+    /// large for its record becomes the one chunk of `part`.
+    pub(super) fn store(&self, cluster: &mut CountedCluster, key: String, body: Bytes, part: PartId) -> RequestId {
+        let (key, length) = (self.key(key), body.len());
+        let stored = if length <= INLINE_BYTES_MAX {
+            StoredBody::Inline(body)
+        } else {
+            cluster.submit(0, 0, self.write_chunk(key.clone(), ChunkId { part, index: 0 }, body));
+            chunked_body(part, 1, length as u32)
+        };
+        let request = cluster.submit(0, STORING_US / 2, self.put(key, object(stored)));
+        cluster.run_for_us(STORING_US);
+        request
+    }
+
+    const fn write_chunk(&self, owner: ObjectKey, id: ChunkId, body: Bytes) -> Request {
+        Request::WriteChunk(WriteChunk {
+            settings: self.settings,
+            owner,
+            id,
+            commit_deadline_ms: COMMIT_DEADLINE_MS,
+            body,
+        })
     }
 
     const fn key(&self, key: String) -> ObjectKey {
@@ -198,12 +225,12 @@ fn object(body: StoredBody) -> PutValue {
     }
 }
 
-fn chunked_body(id: PartId) -> StoredBody {
+fn chunked_body(id: PartId, chunks: u32, chunk_bytes: u32) -> StoredBody {
     let part = ManifestPart {
         id,
         number: 1,
-        size: (CHUNKS_PER_BODY * CHUNK_BYTES).into(),
-        chunk_bytes: CHUNK_BYTES,
+        size: (chunks * chunk_bytes).into(),
+        chunk_bytes,
         checksums: Vec::new(),
     };
     StoredBody::Chunked {

@@ -3,9 +3,11 @@
 //!
 //! `cluster.rs` runs the nodes, `load.rs` is their clients, `counts.rs` sorts messages into kinds, and
 //! `table.rs` prints them. `chores.rs` counts single tasks. `docs/internals/scale.md` has the results.
+//! `catch_up.rs` measures what a site costs that returns after an outage.
 //!
-//! **Weak**: there are no faults, and nothing above the core runs.
+//! **Weak**: there are no faults but that outage, and nothing above the core runs.
 
+pub mod catch_up;
 pub mod chores;
 mod cluster;
 pub mod counts;
