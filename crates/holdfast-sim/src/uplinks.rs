@@ -122,7 +122,7 @@ impl Uplinks {
             self.report_us = now_us + REPORT_EVERY_US;
         }
         let queued = QueuedTransfer {
-            due_us: self.book(now_us, from, transfer, &envelope),
+            due_us: transfer.map_or(now_us, |transfer| self.book(now_us, from, transfer, &envelope)),
             from,
             to,
             envelope,
