@@ -209,7 +209,17 @@ listed_enum! {
         ReplacedOnHost,
         /// A spare has replaced a failed disk without the wait, because it was mounted at its path.
         DisksSwapped,
-        /// A fault struck right at a step of a change.
+        /// Stretches, by the kind of step that they delay.
+        VotesStretched,
+        HandoversStretched,
+        HandoffsStretched,
+        ComparisonsStretched,
+        RefillsStretched,
+        CommitsStretched,
+        CollectionsStretched,
+        DiskStepsStretched,
+        OtherStepsStretched,
+        /// A fault was aimed into a stretch, or at a step of a change.
         FaultsAimed,
         /// A member ended a handover, and still held a chunk that it had to offer (rule L5).
         OffersJudged,

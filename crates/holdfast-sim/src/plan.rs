@@ -5,6 +5,7 @@ mod erasure;
 mod focus;
 mod hosts;
 mod shapes;
+mod steps;
 mod witness;
 mod zones;
 
@@ -28,6 +29,7 @@ pub use erasure::ErasurePlan;
 pub use focus::{Focus, Setting};
 pub(crate) use hosts::most_on_one_host;
 pub use shapes::Shape;
+pub use steps::Step;
 pub use witness::{MachineSite, Origin, WitnessPlan};
 pub(crate) use zones::FAR_ROUND_TRIP_US;
 pub use zones::ZonesPlan;
@@ -92,6 +94,8 @@ pub struct SeedPlan {
     /// Kinds of fault that may strike.
     pub faults: Vec<FaultKind>,
     pub fault_count: u64,
+    /// The kinds of step that are delayed for long while faults strike.
+    pub stretched: Vec<Step>,
     /// Shortest duration of the safety phase.
     pub window_us: u64,
     pub clients: usize,
@@ -245,10 +249,12 @@ impl SeedPlan {
 
     #[must_use]
     pub fn draw_with(seed: u64, forced: Forced) -> Self {
-        Self::draw_around(seed, Focus::of(seed), forced)
+        let mut plan = Self::draw_around(seed, Focus::of(seed), forced);
+        plan.stretched = plan.draw_stretched_steps();
+        plan
     }
 
-    /// A mixed plan whose zones lie side by side, for a workload whose bodies have their real size.
+    /// A mixed plan without stretches or distant zones, for a workload whose bodies have their real size.
     #[must_use]
     pub fn draw_mixed(seed: u64, forced: Forced) -> Self {
         let mut plan = Self::draw_around(seed, None, forced);
@@ -282,6 +288,7 @@ impl SeedPlan {
             shape,
             hosts: witness.map_or_else(|| hosts::draw_hosts(seed, factors, members, shape), WitnessPlan::hosts),
             successors_count: 0,
+            stretched: Vec::new(),
             partition_bits: rng.between(0, 4) as u8,
             faults: possible_faults(factors, members, shape, witness),
             fault_count: rng.between(6, 24),

@@ -39,7 +39,7 @@ pub enum Stream {
     Rounds = 12,
     /// How the members may change.
     ChangePlan = 13,
-    /// What operators do, and the faults that are aimed at it.
+    /// What operators do, and the messages that are lost meanwhile.
     Changes = 14,
     /// Which rows are in no cache, and how long the disk takes to read them.
     Loads = 15,
@@ -59,6 +59,8 @@ pub enum Stream {
     Focus = 30,
     /// The links between zones, and the layout's rule for them.
     Zones = 31,
+    /// Which steps are stretched, when, and which faults are aimed at them.
+    Stretches = 32,
 }
 
 impl Rng {

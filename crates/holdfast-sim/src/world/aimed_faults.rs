@@ -8,7 +8,6 @@
 //! - A real reply to a listing ends after thousands of rows, which no simulated bucket has. So some requests arrive with a
 //!   lower limit, and the coordinator must merge copies that end at different keys.
 
-use holdfast_core::node::Input;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::wire::message::{Envelope, Message, Refusal, WritePurpose};
 
@@ -140,12 +139,7 @@ impl World {
             let partition = *self.change_rng.pick(&partitions);
             return of.disk.index_errors.set(Some((partition, INDEX_ERRORS)));
         }
-        for peer in (0..self.members.len()).filter(|peer| *peer != member) {
-            if self.members[member].connected_to[peer].take().is_some() {
-                self.feed(monitor, member, Input::PeerDown(self.ids[peer]));
-                self.plan_detection(member, peer, 200_000, 3_000_000);
-            }
-        }
+        self.drop_connections(monitor, member);
     }
 
     /// May lower the limit of a request of a listing while faults strike.

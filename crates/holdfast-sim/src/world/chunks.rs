@@ -44,7 +44,7 @@ impl World {
     }
 
     pub(super) fn chunk_done(&mut self, monitor: &mut Monitor, member: usize, incarnation: u32, token: ChunkToken) {
-        if self.members[member].incarnation != incarnation || self.stall_listed_write(monitor, member, token) {
+        if self.members[member].incarnation != incarnation {
             return;
         }
         let fails_handoff = self.fails_handoff(monitor, member, token);

@@ -13,6 +13,7 @@ use super::{ClientEvent, Event, Process, RareWork, World};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
+use crate::plan::Step;
 use crate::trace_text;
 
 /// The longest disk operation. Longer than any client waits, but short enough to end when all
@@ -62,23 +63,24 @@ impl World {
         if self.members[member].has_left {
             return self.retire(monitor, member);
         }
-        self.plan_disk(member);
+        self.plan_disk(monitor, member);
         self.plan_timer(member);
         self.plan_gossip(member);
         self.begin_loads(monitor, member, cause, loads);
     }
 
-    fn plan_disk(&mut self, member: usize) {
-        let of = &mut self.members[member];
-        let incarnation = of.incarnation;
-        for token in of.disk.take_chunk_operations() {
+    fn plan_disk(&mut self, monitor: &mut Monitor, member: usize) {
+        let incarnation = self.members[member].incarnation;
+        for token in self.members[member].disk.take_chunk_operations() {
+            let of = &mut self.members[member];
             let mut latency_us = self.plan.sync_us / 2 + self.rng.below(self.plan.sync_us * of.slowness);
             if self.plan.has_disk_queues {
                 latency_us = of.queue_for_arm(self.now_us, latency_us);
             }
-            let latency_us = latency_us.min(DISK_US_MAX);
+            let at_us = self.now_us + latency_us.min(DISK_US_MAX);
+            let at_us = self.stretch(monitor, Step::ChunkOperation, [member; 2], at_us);
             self.queue.push(
-                self.now_us + latency_us,
+                at_us,
                 Event::ChunkDone {
                     member,
                     incarnation,
@@ -86,6 +88,7 @@ impl World {
                 },
             );
         }
+        let of = &mut self.members[member];
         let seq = of.disk.last_write();
         if !of.syncing && seq > of.disk.store.last_synced() {
             of.syncing = true;
@@ -97,8 +100,12 @@ impl World {
                 // The last sync before a power cut or a failure is slow, so that several batches depend on it.
                 latency_us *= 1 + self.rng.below(100);
             }
-            let latency_us = latency_us.min(DISK_US_MAX);
-            let at_us = self.now_us + latency_us;
+            let at_us = self.stretch(
+                monitor,
+                Step::Sync,
+                [member; 2],
+                self.now_us + latency_us.min(DISK_US_MAX),
+            );
             self.queue.push(
                 at_us,
                 Event::SyncDone {
@@ -107,9 +114,9 @@ impl World {
                     seq,
                 },
             );
-            if of.doomed_us.is_some() {
+            if self.members[member].doomed_us.is_some() {
                 // What was written may already have been sent, but is not on the disk.
-                let fails_us = self.now_us + self.rng.below(latency_us);
+                let fails_us = self.now_us + self.rng.below(at_us - self.now_us);
                 self.queue.push(fails_us, Event::PowerFails { member, incarnation });
             }
         }
@@ -183,7 +190,7 @@ impl World {
             Process::Stopping(_, until) if synced >= *until => self.stopped(monitor, member),
             _ => {}
         }
-        self.plan_disk(member);
+        self.plan_disk(monitor, member);
     }
 
     pub(super) fn send(&mut self, monitor: &mut Monitor, from: usize, to: NodeId, mut envelope: Envelope) {
@@ -213,7 +220,7 @@ impl World {
             || self.disturbs_repair(from, &envelope.message)
             || self.is_kept_from_refill(monitor, [from, to], &envelope.message)
             || self.disturbs_put(monitor, from, to, &envelope)
-            || self.disturb_change(monitor, [from, to], &envelope.message)
+            || self.is_lost_in_change(monitor, from, &envelope.message)
         {
             self.contacts[from][to].dropped_us = self.now_us;
             return monitor.trace.line(self.now_us, || {
@@ -227,7 +234,10 @@ impl World {
 
     /// Decides the fate of a message that leaves its machine.
     pub(super) fn transmit(&mut self, monitor: &mut Monitor, from: usize, to: usize, envelope: Envelope) {
-        let fate = self.network.send(&mut self.rng, self.now_us, from, to, self.plan.holds);
+        let mut fate = self.network.send(&mut self.rng, self.now_us, from, to, self.plan.holds);
+        if let Some(at_us) = fate.arrival_us.filter(|_| !fate.late) {
+            fate.arrival_us = Some(self.stretch_message(monitor, [from, to], &envelope, at_us));
+        }
         monitor.trace.line(self.now_us, || {
             let fate = match fate.arrival_us {
                 None => "LOST".to_owned(),
@@ -274,13 +284,6 @@ impl World {
         to_incarnation: u32,
         mut envelope: Envelope,
     ) {
-        if let Some(at_us) = self
-            .outage
-            .defers(self.now_us, from, &envelope.message)
-            .filter(|_| !self.healed)
-        {
-            return self.deliver_at(at_us, from, to, to_incarnation, envelope);
-        }
         self.aim_absence(monitor, from, &envelope.message);
         let takes = self.takes(to, to_incarnation);
         let is_cut = self.network.is_cut(from, to);

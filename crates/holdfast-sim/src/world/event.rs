@@ -69,6 +69,7 @@ pub(crate) enum Event {
     },
     /// A fault strikes this machine, or any.
     BeginFault(Option<usize>),
+    DropConnections(usize),
     /// Members leave for long, or those that have left lose power.
     Leave,
     /// A member that holds hints for an absent one misses some writes.
@@ -131,6 +132,7 @@ pub(super) fn addressee(event: &Event) -> Option<usize> {
         | Event::Rush(_)
         | Event::Start { .. }
         | Event::BeginFault(_)
+        | Event::DropConnections(_)
         | Event::Leave
         | Event::CutStandIn
         | Event::ReconnectStandIn { .. }

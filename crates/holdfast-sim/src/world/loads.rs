@@ -19,6 +19,7 @@ use super::{Event, Process, World};
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
+use crate::plan::Step;
 use crate::trace_text;
 
 /// Loads that a slow disk refuses because too many wait, per mille.
@@ -55,9 +56,10 @@ impl World {
                 result: Ok(()),
                 homes: self.homes_known_to(member),
             };
+            let begins_us = self.stretch(monitor, Step::Load, [member; 2], self.now_us);
             if self.refuses_handed_over_write(monitor, member, cause) {
                 pending.result = Err(ReadError::Overloaded);
-            } else if !self.load_rng.per_mille(self.plan.cold_loads) {
+            } else if begins_us == self.now_us && !self.load_rng.per_mille(self.plan.cold_loads) {
                 self.load_done(monitor, pending);
                 continue;
             }
@@ -70,7 +72,7 @@ impl World {
             }
             let latency_us = latency_us.min(DISK_US_MAX);
             self.queue
-                .push(self.now_us + latency_us, Event::LoadDone(Box::new(pending)));
+                .push(begins_us + latency_us, Event::LoadDone(Box::new(pending)));
         }
     }
 

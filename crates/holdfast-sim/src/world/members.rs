@@ -1,5 +1,5 @@
 //! Machines follow the layouts: one starts when a layout names it, and stops for good when it finds
-//! itself outside (rule G4). Faults and clients are aimed at the steps of a change.
+//! itself outside (rule G4). Clients rush at each new layout, and some news of it is lost.
 
 use std::sync::Arc;
 
@@ -155,39 +155,27 @@ impl World {
         self.voting_until = self.voting_until.max(voting);
     }
 
-    /// Notes a step of a change, and may aim a fault at it. Returns whether the message is lost.
-    pub(super) fn disturb_change(&mut self, monitor: &mut Monitor, ends: [usize; 2], message: &Message) -> bool {
+    /// Notes a step of a change. Returns whether the message is lost.
+    pub(super) fn is_lost_in_change(&mut self, monitor: &mut Monitor, from: usize, message: &Message) -> bool {
         let Some(plan) = self.plan.changes else { return false };
-        self.note_vote(ends[0], message);
+        self.note_vote(from, message);
         // The chances make up for how often each message is sent.
-        let (chance, loss) = match message {
+        let loss = match message {
             Message::Layout { ask, .. } => match &**ask {
                 LayoutRequest::Adopt(layout) => {
                     self.layout_chosen(monitor, layout);
-                    (5, 4 * plan.loss)
+                    4 * plan.loss
                 }
-                LayoutRequest::Report => (0, 0),
-                LayoutRequest::Merge(_) => (50, plan.loss),
-                _ => (5, plan.loss / 4),
+                LayoutRequest::Report => 0,
+                LayoutRequest::Merge(_) => plan.loss,
+                _ => plan.loss / 4,
             },
-            Message::LayoutReply {
-                result: Ok(LayoutReply::Vote(_) | LayoutReply::Rows(_)),
-                ..
-            } => (10, 0),
-            Message::Piece { ask, .. } if matches!(**ask, PieceRequest::Confirm(_)) => (3, plan.loss / 4),
+            Message::Piece { ask, .. } if matches!(**ask, PieceRequest::Confirm(_)) => plan.loss / 4,
             // A missed write shows only if some homes lack it.
-            Message::Write(_) | Message::Read { .. } => (0, plan.loss),
+            Message::Write(_) | Message::Read { .. } => plan.loss,
             _ => return false,
         };
-        if self.healed || self.plan.is_calm() || self.faults_from_us.is_none() {
-            return false;
-        }
-        if self.change_rng.per_mille(chance) {
-            monitor.coverage.note(Situation::FaultsAimed);
-            let (member, after_us) = (*self.change_rng.pick(&ends), self.change_rng.spread(10, 50_000));
-            self.queue.push(self.now_us + after_us, Event::BeginFault(Some(member)));
-        }
-        self.change_rng.per_mille(loss)
+        self.are_faults_striking() && self.change_rng.per_mille(loss)
     }
 
     /// Ends a node that is no member any more. Nothing on its disk counts from now on.

@@ -37,6 +37,7 @@ mod recovery;
 mod rollback;
 mod rot;
 mod situations;
+mod stretches;
 mod wide_area;
 mod witness;
 pub(crate) mod worklists;
@@ -177,7 +178,9 @@ pub struct World {
     pub(crate) rules: <Self as Judged>::RuleEvidence,
     /// The completions of disk operations that hang.
     pub(crate) hanging: Vec<Event>,
-    pub(crate) outage: outage::Outage,
+    stretches: stretches::Stretches,
+    /// When the members of the last outage may catch up.
+    backlog_ends_us: u64,
     pub(crate) missed_writes: Vec<outage::MissedWrites>,
     /// Until when no disk can read the pieces that it has.
     pub(crate) pieces_unreadable_until_us: u64,
@@ -251,7 +254,8 @@ impl World {
             reads: Default::default(),
             rules: Self::rule_evidence(ids.len()),
             hanging: Vec::new(),
-            outage: outage::Outage::default(),
+            stretches: stretches::Stretches::new(plan.seed, &plan.stretched),
+            backlog_ends_us: 0,
             missed_writes: Vec::new(),
             pieces_unreadable_until_us: 0,
             absence: absence::Absence::default(),
@@ -476,6 +480,7 @@ impl World {
             Event::CutStandIn => self.cut_stand_in(monitor),
             Event::ReconnectStandIn { member } => self.cut_from_others(&[member], false),
             Event::BeginFault(member) => self.begin_fault(monitor, member),
+            Event::DropConnections(member) => self.drop_connections(monitor, member),
             Event::Operate => self.operate(monitor),
             Event::DisturbHandover(member) => self.disturb_handover(monitor, member),
             Event::ChangeCode => self.change_code(monitor),

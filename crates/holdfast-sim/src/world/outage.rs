@@ -1,7 +1,7 @@
 //! Outages of several members at once, and the time that they then need to catch up.
 //!
 //! A simulated member has few keys, and would catch up within milliseconds. A real one stays outdated for long, because
-//! thousands of other keys come first. So after an outage the world holds back comparisons, repairs and handoffs,
+//! thousands of other keys come first. So after an outage the world stretches comparisons, repairs and handoffs,
 //! and the members that have stayed may be so busy with them that they answer reads late.
 //!
 //! A client can also ask for the smallest outage: one home misses the writes of one key or folder for a moment.
@@ -12,13 +12,15 @@ use holdfast_core::types::place::Place;
 use holdfast_core::wire::message::{Message, WritePurpose};
 
 use super::World;
+use super::stretches::Stretch;
 use crate::monitor::Monitor;
+use crate::plan::Step;
 
 /// The shortest and the longest time for which members stay away.
 const AWAY_US: (u64, u64) = (2_000_000, 10_000_000);
 /// The longest time for which catching up waits.
 const BACKLOG_US_MAX: u64 = 6_000_000;
-/// A busy member answers reads only at multiples of this time.
+/// A busy member answers reads only once in this time.
 const BUSY_US: u64 = 400_000;
 /// How long a home misses the writes of a key.
 const MISSED_US: u64 = 300_000;
@@ -27,32 +29,6 @@ const FOLDER_MISSED_US: u64 = 3_000_000;
 /// The time between two feigned hints, which is longer than a gate, and for how long they go on after the faults.
 const FEIGNED_EVERY_US: u64 = 40_000_000;
 const FEIGNED_AFTER_FAULTS_US: u64 = 80_000_000;
-
-#[derive(Default)]
-pub(crate) struct Outage {
-    /// When the members return.
-    ends_us: u64,
-    backlog_ends_us: u64,
-    busy: Vec<usize>,
-}
-
-impl Outage {
-    /// The time until which a message must wait behind the backlog, if it must.
-    pub(super) fn defers(&self, now_us: u64, from: usize, message: &Message) -> Option<u64> {
-        if !(self.ends_us..self.backlog_ends_us).contains(&now_us) {
-            return None;
-        }
-        let until_us = match message {
-            Message::Write(write) if write.purpose == WritePurpose::Commit || !write.stands_for.is_empty() => now_us,
-            Message::Write(_) | Message::Compare { .. } | Message::Read { to_merge: true, .. } => self.backlog_ends_us,
-            Message::ReadReply { .. } | Message::ListReply { .. } if self.busy.contains(&from) => {
-                now_us.next_multiple_of(BUSY_US)
-            }
-            _ => now_us,
-        };
-        (until_us > now_us).then_some(until_us)
-    }
-}
 
 /// Until when a member misses the writes of a place.
 pub(crate) struct MissedWrites {
@@ -137,7 +113,7 @@ impl World {
 
     /// Returns how long the outage lasts. `None`: the last one is not over, and two would leave no quorum.
     pub(super) fn begin_outage(&mut self, monitor: &mut Monitor) -> Option<u64> {
-        (self.outage.backlog_ends_us <= self.now_us).then(|| self.kill_minority(monitor))
+        (self.backlog_ends_us <= self.now_us).then(|| self.kill_minority(monitor))
     }
 
     /// Just before the members return, others may die in their place.
@@ -152,7 +128,7 @@ impl World {
     pub(super) fn begin_outage_beside_victim(&mut self, monitor: &mut Monitor) -> Option<u64> {
         let mut others = self.entrances();
         others.retain(|member| *member != self.victim() && self.members[*member].is_up());
-        if others.is_empty() || self.outage.backlog_ends_us > self.now_us {
+        if others.is_empty() || self.backlog_ends_us > self.now_us {
             return None;
         }
         let (member, lasts_us) = (
@@ -161,12 +137,27 @@ impl World {
         );
         self.kill(monitor, member, false, lasts_us);
         others.retain(|other| *other != member);
-        self.outage = Outage {
-            ends_us: self.now_us + lasts_us,
-            backlog_ends_us: self.now_us + lasts_us + BACKLOG_US_MAX,
-            busy: others,
-        };
+        self.plan_backlog(lasts_us, BACKLOG_US_MAX, &others);
         Some(lasts_us)
+    }
+
+    /// Catching up waits for `backlog_us` after the members have returned, and the `busy` ones answer reads late. That is
+    /// normal after an outage, so it excuses nothing.
+    fn plan_backlog(&mut self, away_us: u64, backlog_us: u64, busy: &[usize]) {
+        self.backlog_ends_us = self.now_us + away_us + backlog_us;
+        let waiting =
+            [Step::Comparison, Step::Repair, Step::Refill, Step::Handoff].map(|step| (step, None, backlog_us));
+        let late = busy.iter().map(|member| (Step::ReadReply, Some(*member), BUSY_US));
+        for (step, sender, beat_us) in waiting.into_iter().chain(late) {
+            let stretch = Stretch {
+                step,
+                ends: [sender, None],
+                during_us: self.now_us + away_us..self.backlog_ends_us,
+                beat_us,
+                is_excuse: false,
+            };
+            self.stretches.add(self.now_us, stretch);
+        }
     }
 
     /// Kills the largest minority of the members, and returns for how long.
@@ -178,13 +169,11 @@ impl World {
             let member = running.swap_remove(self.fault_rng.below(running.len() as u64) as usize);
             self.kill(monitor, member, false, lasts_us + 1);
         }
-        self.outage.busy = if self.fault_rng.per_mille(700) {
-            running
-        } else {
-            Vec::new()
-        };
-        self.outage.ends_us = self.now_us + lasts_us;
-        self.outage.backlog_ends_us = self.outage.ends_us + self.fault_rng.below(BACKLOG_US_MAX);
+        if !self.fault_rng.per_mille(700) {
+            running.clear();
+        }
+        let backlog_us = self.fault_rng.below(BACKLOG_US_MAX);
+        self.plan_backlog(lasts_us, backlog_us, &running);
         lasts_us
     }
 }

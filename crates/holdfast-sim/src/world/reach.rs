@@ -22,6 +22,8 @@ pub(crate) struct Contact {
     pub(crate) cut_us: u64,
     /// The world dropped a message to the peer, although the link had no fault.
     pub(crate) dropped_us: u64,
+    /// A stretch delays a message to the peer until then, or an operation of the disk if the peer is the process itself.
+    pub(super) stretched_us: u64,
     /// The peer was asked to store a hint.
     pub(crate) hinted_us: u64,
     /// Gossip reported the peer as alive again.
@@ -87,7 +89,11 @@ impl World {
         let network_us = link_us(from, to).max(link_us(to, from));
         let paused_us = peer.paused_until_us.max(self.members[from].paused_until_us);
         let dropped_us = self.contacts[from][to].dropped_us;
-        network_us.max(paused_us).max(dropped_us).max(peer.struck_us)
+        network_us
+            .max(paused_us)
+            .max(dropped_us)
+            .max(peer.struck_us)
+            .max(self.stretched_until_us(from, to))
     }
 
     /// Whether nothing has disturbed two members for so long before `since_us` that each must know the other to be up.

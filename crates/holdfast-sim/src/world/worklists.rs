@@ -6,16 +6,11 @@ use holdfast_core::types::ids::{ChunkId, NodeId, PartId, Partition};
 use holdfast_core::types::storage::{ChunkHeader, ChunkToken, Space, Storage};
 use holdfast_store::MemoryStore;
 
+use super::World;
 use super::disk::{names_chunk, settled_homes};
-use super::{Event, World};
 use crate::monitor::Monitor;
 use crate::plan::FaultKind;
-use crate::trace_text;
 
-/// In a seed with slow disks, so many of a thousand writes of strays and hinted chunks stall.
-const STALLS_PER_MILLE: u64 = 200;
-/// The shortest and the longest stall. Handoffs and passes over the strays begin a second after the row is written.
-const STALL_US: (u64, u64) = (500_000, 3_000_000);
 /// In a seed with failing chunk operations, so many of a thousand writes fail that a stand-in owes.
 const FAILURES_PER_MILLE: u64 = 300;
 
@@ -26,7 +21,6 @@ pub(crate) struct PendingWrite {
     header: ChunkHeader,
     /// The worklist to which the node added the chunk just before this write.
     listed_in: Option<Space>,
-    has_stalled: bool,
 }
 
 /// The changes of a machine's worklists, and the writes of pieces that belong to them.
@@ -41,7 +35,7 @@ pub(crate) struct WorklistLog {
     pub(crate) pending: BTreeMap<ChunkToken, PendingWrite>,
     /// The chunks of which any disk of this machine has completed a write.
     pub(crate) written: BTreeSet<ChunkId>,
-    /// Until when a write has stalled, or when one last failed, without a fault of the whole disk.
+    /// When a write last failed without a fault of the whole disk.
     pub(crate) disturbed_until_us: u64,
 }
 
@@ -81,7 +75,6 @@ impl WorklistLog {
         let write = PendingWrite {
             header: header.clone(),
             listed_in: listed.map(|(space, _)| space),
-            has_stalled: false,
         };
         self.pending.insert(token, write);
     }
@@ -118,34 +111,5 @@ impl World {
             log.disturbed_until_us = log.disturbed_until_us.max(self.now_us);
         }
         fails
-    }
-
-    /// Postpones some writes that have a row of a worklist, so that a pass or a handoff meets the row before its piece.
-    /// Returns whether it has postponed this one.
-    pub(super) fn stall_listed_write(&mut self, monitor: &mut Monitor, member: usize, token: ChunkToken) -> bool {
-        let may_stall = self.plan.has(FaultKind::SlowDisk) && !self.healed && !monitor.has_real_jobs;
-        let of = &mut self.members[member];
-        let (incarnation, log) = (of.incarnation, &mut of.disk.worklists);
-        let Some(write) = log.pending.get_mut(&token).filter(|_| may_stall) else {
-            return false;
-        };
-        if write.listed_in.is_none() || write.has_stalled || !self.fault_rng.per_mille(STALLS_PER_MILLE) {
-            return false;
-        }
-        let at_us = self.now_us + self.fault_rng.between(STALL_US.0, STALL_US.1);
-        (write.has_stalled, log.disturbed_until_us) = (true, log.disturbed_until_us.max(at_us));
-        (monitor.trace).line(self.now_us, || {
-            format!(
-                "FAULT n{member} stalls in writing {}",
-                trace_text::chunk(write.header.id)
-            )
-        });
-        let event = Event::ChunkDone {
-            member,
-            incarnation,
-            token,
-        };
-        self.queue.push(at_us, event);
-        true
     }
 }

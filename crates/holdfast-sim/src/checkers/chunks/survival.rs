@@ -114,6 +114,7 @@ impl World {
                 && of.has_sound_disk()
                 && !(self.layout.is_witness(of.id) && of.disk.is_nearly_full())
                 && of.disk.worklists.disturbed_until_us <= asked.arrival_us
+                && self.stretched_until_us(asked.member, member) <= asked.arrival_us
                 && of.adopted_us < asked.arrival_us
                 && of.layout.as_ref().is_some_and(|own| own.stamp() == self.layout.stamp())
         };
