@@ -4,7 +4,6 @@
 //! rule at once.
 
 use holdfast_core::layout::LayoutStamp;
-use holdfast_core::types::garbage::{GcReply, GcRequest};
 use holdfast_core::types::ids::{NodeId, RequestId};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::quorum::ZoneRule;
@@ -32,21 +31,15 @@ use crate::checkers::records::{dots, durable, hosts};
 use crate::checkers::rounds::judged::Promises;
 use crate::checkers::rounds::registers::RegisterRepairs;
 use crate::checkers::rounds::votes::SyncedVotes;
-use crate::coverage::Situation;
 use crate::factors::Feature;
 use crate::judgements::Unjudged::{Declined, NoCase};
 use crate::monitor::Monitor;
 use crate::observation::{Cause, RowChange};
 use crate::promise::Promise;
 use crate::truth::{NodeIx, n_of_any};
-use crate::world::chunks::GATE_LIVES;
-use crate::world::worklists::partition_of_row;
 use crate::world::{InFlight, Judged, Process, World};
 
-const LAYOUT_CHANGED: &str = "the sender has adopted another layout since it made the message";
-
-/// A gate may be this much shorter in true time, in percent, because the collector's clock drifts.
-const GATE_DRIFT_PERCENT: u64 = 5;
+pub(crate) const LAYOUT_CHANGED: &str = "the sender has adopted another layout since it made the message";
 
 /// What the world remembers in order to judge single rules.
 pub(crate) struct RuleEvidence {
@@ -275,46 +268,9 @@ impl World {
                     );
                 }
             }
-            Message::GcReply {
-                result: Ok(GcReply::Hints(held)),
-                ..
-            } => {
-                for space in [Space::Hints, Space::ChunkHints] {
-                    for (key, _) in of.disk.store.rows(space) {
-                        rules.gates.note_hint(now_us, from, partition_of_row(key));
-                    }
-                }
-                let gate_us = GATE_LIVES * self.plan.message_life_ms * 10 * (100 - GATE_DRIFT_PERCENT);
-                let partitions = held.partitions.iter().map(|(partition, ..)| *partition);
-                rules.gates.note_answer(now_us, (to, from), partitions, gate_us);
-                monitor.report(
-                    now_us,
-                    Promise::GateHeld,
-                    rules.gates.check_counters(now_us, from, held),
-                );
+            Message::GcRequest { .. } | Message::GcReply { .. } => {
+                self.check_gate_message(monitor, (from, to), &sent.message, is_current)
             }
-            Message::GcReply {
-                result: Ok(GcReply::Testimony(held, _)),
-                ..
-            } => monitor.report(
-                now_us,
-                Promise::GateHeld,
-                rules.gates.check_counters(now_us, from, held),
-            ),
-            Message::GcRequest {
-                ask: ask @ (GcRequest::Erase(_) | GcRequest::Remove(_)),
-                ..
-            } if is_current => {
-                let is_other = |member: &usize| *member != from && layout.role(self.ids[*member]).is_some();
-                let others = Vec::from_iter((0..self.ids.len()).filter(is_other));
-                monitor.coverage.note(Situation::GatesJudged);
-                monitor.judge(now_us, Promise::GateHeld, rules.gates.check_order(from, ask, &others));
-            }
-            Message::GcRequest {
-                ask: GcRequest::Erase(_) | GcRequest::Remove(_),
-                ..
-            } => monitor.decline(Promise::GateHeld, LAYOUT_CHANGED),
-            Message::GcRequest { ask, .. } => rules.gates.note_question(now_us, from, ask),
             _ => {}
         }
     }

@@ -8,11 +8,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::types::garbage::{GcRequest, HintsHeld};
+use holdfast_core::types::garbage::{GcReply, GcRequest, HintsHeld};
 use holdfast_core::types::ids::{PartId, Partition};
+use holdfast_core::types::storage::Space;
+use holdfast_core::wire::message::Message;
 
+use crate::checkers::steps::LAYOUT_CHANGED;
+use crate::coverage::Situation;
 use crate::judgements::Judgement;
 use crate::judgements::Unjudged::Declined;
+use crate::monitor::Monitor;
+use crate::promise::Promise;
+use crate::world::chunks::GATE_LIVES;
+use crate::world::worklists::partition_of_row;
+use crate::world::{Process, World};
+
+/// A gate may be this much shorter in true time, in percent, because the collector's clock drifts.
+const GATE_DRIFT_PERCENT: u64 = 5;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Garbage {
@@ -158,5 +170,63 @@ impl Gates {
                 "n{collector} deletes {what}, but n{member} did not run without hints of {partition:?} for a whole gate"
             )
         }))
+    }
+}
+
+impl World {
+    /// Checks a message between a collector and a member. `is_current`: its sender still has the layout that it names.
+    pub(crate) fn check_gate_message(
+        &mut self,
+        monitor: &mut Monitor,
+        (from, to): (usize, usize),
+        message: &Message,
+        is_current: bool,
+    ) {
+        let of = &self.members[from];
+        let Process::Up(node) = &of.process else { return };
+        let (now_us, layout, rules) = (self.now_us, node.layout(), &mut self.rules);
+        match message {
+            Message::GcReply {
+                result: Ok(GcReply::Hints(held)),
+                ..
+            } => {
+                for space in [Space::Hints, Space::ChunkHints] {
+                    for (key, _) in of.disk.store.rows(space) {
+                        rules.gates.note_hint(now_us, from, partition_of_row(key));
+                    }
+                }
+                let gate_us = GATE_LIVES * self.plan.message_life_ms * 10 * (100 - GATE_DRIFT_PERCENT);
+                let partitions = held.partitions.iter().map(|(partition, ..)| *partition);
+                rules.gates.note_answer(now_us, (to, from), partitions, gate_us);
+                monitor.report(
+                    now_us,
+                    Promise::GateHeld,
+                    rules.gates.check_counters(now_us, from, held),
+                );
+            }
+            Message::GcReply {
+                result: Ok(GcReply::Testimony(held, _)),
+                ..
+            } => monitor.report(
+                now_us,
+                Promise::GateHeld,
+                rules.gates.check_counters(now_us, from, held),
+            ),
+            Message::GcRequest {
+                ask: ask @ (GcRequest::Erase(_) | GcRequest::Remove(_)),
+                ..
+            } if is_current => {
+                let is_other = |member: &usize| *member != from && layout.role(self.ids[*member]).is_some();
+                let others = Vec::from_iter((0..self.ids.len()).filter(is_other));
+                monitor.coverage.note(Situation::GatesJudged);
+                monitor.judge(now_us, Promise::GateHeld, rules.gates.check_order(from, ask, &others));
+            }
+            Message::GcRequest {
+                ask: GcRequest::Erase(_) | GcRequest::Remove(_),
+                ..
+            } => monitor.decline(Promise::GateHeld, LAYOUT_CHANGED),
+            Message::GcRequest { ask, .. } => rules.gates.note_question(now_us, from, ask),
+            _ => {}
+        }
     }
 }

@@ -20,8 +20,6 @@ use holdfast_core::wire::request::{Answer, ClientRequest, GetOutcome, Listed, Pu
 use holdfast_store::LoadedRows;
 
 use crate::checkers::reads::current::Shown;
-use crate::checkers::reads::observers;
-use crate::coverage::Situation;
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::observation::RowChange;
@@ -44,7 +42,7 @@ const READ_US_MAX: u64 = 60_000_000;
 
 pub(crate) struct OpenRequest {
     pub(crate) request: ClientRequest,
-    settings: BucketSettings,
+    pub(crate) settings: BucketSettings,
     pub(crate) begun_us: u64,
     /// [`World::contacts`] when it began.
     contacts: Vec<Vec<Contact>>,
@@ -119,7 +117,7 @@ impl ReadEvidence {
     }
 }
 
-fn is_one_machine(layout: &Layout) -> bool {
+pub(crate) fn is_one_machine(layout: &Layout) -> bool {
     (layout.serving()).all(|one| layout.serving().all(|other| one.host == other.host))
 }
 
@@ -292,7 +290,7 @@ impl World {
     }
 
     /// The homes of a place by the layout that a member has, and how many of them a read needs.
-    fn read_quorum(&self, reader: usize, settings: BucketSettings, place: &Place) -> (Vec<usize>, usize) {
+    pub(crate) fn read_quorum(&self, reader: usize, settings: BucketSettings, place: &Place) -> (Vec<usize>, usize) {
         let layout = self.members[reader].layout.as_ref().unwrap_or(&self.layout);
         let homes = layout.homes(place.partition, settings.copies());
         let homes: Vec<usize> = homes.filter_map(|home| self.number_of(home)).collect();
@@ -331,39 +329,6 @@ impl World {
             let what = format!("n{reader} answers {id} of {key:?} by a stand-in, without its home n{home}");
             monitor.report_unless(self.now_us, Promise::HomesFirst, Some(what), excuse);
         }
-    }
-
-    /// Checks a get that had no quorum of homes, and no hint to answer from (rule Q6).
-    fn check_absence_proven(
-        &self,
-        monitor: &mut Monitor,
-        reader: usize,
-        read: &OpenRequest,
-        place: &Place,
-        got: &GetOutcome,
-    ) {
-        let of = &self.members[reader];
-        let layout = of.layout.as_ref().unwrap_or(&self.layout);
-        let (homes, r) = self.read_quorum(reader, read.settings, place);
-        let has_answered = |member: &usize| got.clocks.iter().any(|(node, _)| *node == self.ids[*member]);
-        let heard = Vec::from_iter(homes.iter().copied().filter(has_answered));
-        let has_hint = |member: usize| self.has_had_hint(member, place, &got.preference_list, read.begun_us);
-        if heard.len() >= r || is_one_machine(layout) || (0..self.members.len()).any(has_hint) {
-            return;
-        } else if of.adopted_us >= read.begun_us {
-            return monitor.decline(Promise::AbsenceProven, "the layout has changed during the get");
-        } else if layout.is_joint() {
-            return monitor.decline(Promise::AbsenceProven, "the layout is joint");
-        }
-        monitor.coverage.note(Situation::AbsencesProven);
-        let found = observers::check(&self.rules.sightings, &homes, &heard, read.begun_us);
-        let found = found.map(|why| {
-            format!(
-                "n{reader} answers {} of {:?}, but {why}",
-                read.request.request, place.key
-            )
-        });
-        monitor.report(self.now_us, Promise::AbsenceProven, found);
     }
 
     /// Whether a member's disk has refused to load this key since then, or rows of its shard have rotted on it.
@@ -572,7 +537,7 @@ impl World {
     }
 
     /// Whether a member has owed one of these homes a hint for any version of a key since then.
-    fn has_had_hint(&self, member: usize, place: &Place, homes: &[NodeId], since_us: u64) -> bool {
+    pub(crate) fn has_had_hint(&self, member: usize, place: &Place, homes: &[NodeId], since_us: u64) -> bool {
         let recent = self
             .reads
             .changes

@@ -1,6 +1,7 @@
 //! *A later blind write replaces every earlier acknowledged one, whatever the clocks* (rule D4),
 //! and no read shows again what was replaced or deleted.
 
+use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::Dot;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::request::PutOutcome;
@@ -96,13 +97,7 @@ pub fn acknowledge(
         // With several siblings, the context also covers those that stay alive.
         None => (outcome.siblings <= 1).then_some(&outcome.context),
     };
-    if let Some(context) = covers {
-        // The context of a write that was itself replaced also covers later dots, which it did not
-        // replace.
-        let covered = |dot: &DotTruth| dot.dead_us.is_none() && dot.write != write && context.covers(dot.dot);
-        let earlier = of.dots.iter().take(dot.0).enumerate();
-        dead.extend(earlier.filter(|(_, dot)| covered(dot)).map(|(index, _)| DotIx(index)));
-    }
+    dead.extend(covers.into_iter().flat_map(|context| covered_before(of, dot, context)));
     coverage.add(Situation::Replaced, dead.len() as u64);
     for dead in dead {
         truth.kill(key, dead, now_us);
@@ -155,4 +150,12 @@ pub fn check_record(truth: &Truth, key: KeyIx, asked_us: u64, record: &Record) -
             show(record)
         ))
     })
+}
+
+/// The live dots of other writes that a context covers. The context of a write that was itself replaced also covers
+/// later dots, which it did not replace.
+fn covered_before<'a>(of: &'a KeyTruth, own: DotIx, context: &'a Context) -> impl Iterator<Item = DotIx> + 'a {
+    let write = of.dots[own.0].write;
+    let is_covered = move |dot: &DotTruth| dot.dead_us.is_none() && dot.write != write && context.covers(dot.dot);
+    (0..own.0).filter(move |index| is_covered(&of.dots[*index])).map(DotIx)
 }
