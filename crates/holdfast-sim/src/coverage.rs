@@ -301,6 +301,7 @@ listed_enum! {
         DefaultsLowered,
         /// Every loss that a node's budget allowed was tried against the disks (rule T1).
         BudgetsChecked,
+        DamageFoundBesideLoss,
         /// One such loss was carried out. The next six count its kinds.
         BudgetsSpent,
         TwoDisksDestroyed,

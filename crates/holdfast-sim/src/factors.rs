@@ -280,8 +280,27 @@ impl FactorSet {
 
     /// How many machines may have lost data at the same time. A lost host counts as one.
     pub(crate) fn disks_lost_at_once(self) -> u8 {
+        // A dead member keeps its disk, and three copies outlast it beside rot. A single parity fragment does not.
+        let needs_two = self.has_two_victims() && (self.loses_disk() || self.has(Feature::Erasure));
+        if self.has(FaultKind::TwoDisksLost) || needs_two {
+            2
+        } else {
+            (self.has(Feature::DeadMember) || self.has(FaultKind::Rot) || self.loses_disk()).into()
+        }
+    }
+
+    /// Whether rot strikes another member than the one that dies or loses its disk (rule R5). No promise covers that beside
+    /// a witness, a lost host or a second lost disk.
+    pub(crate) fn has_two_victims(self) -> bool {
+        let is_covered =
+            !self.has(Feature::Witness) && !self.has(FaultKind::HostLost) && !self.has(FaultKind::TwoDisksLost);
+        is_covered && self.has(FaultKind::Rot) && (self.loses_disk() || self.has(Feature::DeadMember))
+    }
+
+    /// Whether a member loses all or a part of its disk at once.
+    pub(crate) fn loses_disk(self) -> bool {
         let kinds = [
-            FaultKind::Rot,
+            FaultKind::TwoDisksLost,
             FaultKind::DiskLost,
             FaultKind::OldCopy,
             FaultKind::HostLost,
@@ -289,11 +308,7 @@ impl FactorSet {
             FaultKind::PiecesLost,
             FaultKind::TableDamaged,
         ];
-        if self.has(FaultKind::TwoDisksLost) {
-            2
-        } else {
-            (self.has(Feature::DeadMember) || kinds.into_iter().any(|kind| self.has(kind))).into()
-        }
+        kinds.into_iter().any(|kind| self.has(kind))
     }
 
     /// A seed with a `focus` has those factors and their prerequisites, unless others are forced.

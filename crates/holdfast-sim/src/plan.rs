@@ -351,7 +351,10 @@ impl SeedPlan {
         let mut rng = Rng::new(self.seed, Stream::ChangePlan);
         let has_death = self.uses(Feature::DeadMember);
         let has_bad_disk = self.factors.without(Feature::DeadMember).disks_lost_at_once() > 0;
-        let has_autopilot = (rng.per_mille(600) || self.is_set_to(Setting::Autopilot)) && has_death && !has_bad_disk;
+        let is_only_rot_elsewhere = self.factors.has_two_victims() && !self.factors.loses_disk();
+        let has_autopilot = (rng.per_mille(600) || self.is_set_to(Setting::Autopilot))
+            && has_death
+            && (!has_bad_disk || is_only_rot_elsewhere);
         if has_autopilot {
             // The autopilot waits for a time without other faults.
             self.fault_count = 6;
@@ -398,7 +401,7 @@ impl SeedPlan {
     /// The N that survives the losses of this run, if W is its majority.
     #[must_use]
     pub fn n_min(&self) -> u8 {
-        if self.has(FaultKind::TwoDisksLost) {
+        if self.factors.disks_lost_at_once() > 1 {
             N_FOR_TWO_LOSSES
         } else {
             N_DEFAULT
@@ -407,12 +410,24 @@ impl SeedPlan {
 
     /// The founder that loses its disk together with the victim.
     pub(crate) fn second_victim(&self) -> Option<usize> {
-        let distance = || 1 + Rng::numbered(self.seed, Stream::Faults, 0).below(self.members as u64 - 1) as usize;
-        self.has(FaultKind::TwoDisksLost)
-            .then(|| (self.victim() + distance()) % self.members)
+        self.has(FaultKind::TwoDisksLost).then(|| self.founder_beside_victim())
     }
 
-    /// The machine that dies, rots or loses its disk.
+    /// The machine whose data rot.
+    pub(crate) fn rot_victim(&self) -> usize {
+        if self.factors.has_two_victims() {
+            self.founder_beside_victim()
+        } else {
+            self.victim()
+        }
+    }
+
+    fn founder_beside_victim(&self) -> usize {
+        let distance = 1 + Rng::numbered(self.seed, Stream::Faults, 0).below(self.members as u64 - 1) as usize;
+        (self.victim() + distance) % self.members
+    }
+
+    /// The machine that dies or loses its disk.
     pub(crate) fn victim(&self) -> usize {
         // Only the first joiner is a member for long enough.
         (self.seed % self.machines_under_faults().min(self.members + 1) as u64) as usize

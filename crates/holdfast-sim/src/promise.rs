@@ -134,6 +134,19 @@ listed_enum! {
         PiecesAtHome,
         /// No loss that a node's budget allows would take an acknowledged write or chunk along (rule T1).
         BudgetHolds,
+        /// A budget subtracts each member that its node knows to be down, refilling or damaged, and the autopilot stays
+        /// within it (rules T1, T4, R5).
+        LossesCounted,
+        /// A member gossips the damage that it has found until that is repaired, also after a restart (rule R5).
+        DamageReported,
+        /// A member that has lost pieces gossips its refill until all others have compared with it (rules R3, T1).
+        RefillReported,
+        /// A member trusts no old copy, no lost disk before its wait, and no disk before a majority has answered (rules S1, S2).
+        TrustEarned,
+        /// Until a member trusts its disk, it answers for nothing on it (rules S1, S2).
+        UntrustedAbstains,
+        /// A member sets its rows aside only after it has gossiped its damage for long, and while all others are up (rule R3).
+        RowsExpendable,
         /// After such a loss every request succeeds, if a majority is left (rules T1, T2, T3).
         SurvivorsServe,
         /// Half of a single machine serves gets, listings and chunks (rule T5).

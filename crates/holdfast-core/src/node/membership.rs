@@ -12,6 +12,7 @@ use crate::replica::disk::announce::AnnounceOp;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::{NodeId, Partition};
+use crate::types::member::facts::NodeFacts;
 use crate::types::member::state::MemberState;
 use crate::types::time::Now;
 use crate::wire::operation::OperationEvent;
@@ -43,6 +44,12 @@ impl Node {
                 .view(now, node, self.membership.is_connected(node))
         };
         members.map(view).collect()
+    }
+
+    /// What a member last gossiped about itself. The member may be this node.
+    #[must_use]
+    pub fn facts_of(&self, node: NodeId) -> Option<&NodeFacts> {
+        self.membership.gossip.facts_of(node)
     }
 
     /// How far this node's clock is ahead of the median of the members' clocks (negative: behind),

@@ -4,10 +4,10 @@
 //! it. Those that read disks, links or processes are methods that this module adds to `World`. The world calls them at each
 //! step, mostly through `steps.rs`, and imports nothing from here.
 
-pub mod budget;
 pub mod chunks;
 pub mod converged;
 pub mod evidence;
+pub mod failures;
 pub mod garbage;
 pub mod healing_cost;
 pub mod layouts;

@@ -4,6 +4,7 @@
 //! rule at once.
 
 use holdfast_core::layout::LayoutStamp;
+use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::ids::{NodeId, RequestId};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::quorum::ZoneRule;
@@ -14,6 +15,8 @@ use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::request::{Answer, PutOutcome};
 use holdfast_core::wire::round_message::{RoundReply, RoundRequest};
 
+use crate::checkers::failures::claims::Budgets;
+use crate::checkers::failures::trust::Conduct;
 use crate::checkers::garbage::gates::Gates;
 use crate::checkers::garbage::names::Questions;
 use crate::checkers::layouts::choices::Choices;
@@ -63,6 +66,9 @@ pub(crate) struct RuleEvidence {
     pub(crate) handovers: Vec<Option<Handover>>,
     pub(crate) differences: Differences,
     choices: Choices,
+    pub(crate) budgets: Budgets,
+    /// By member.
+    pub(crate) conduct: Vec<Conduct>,
 }
 
 impl RuleEvidence {
@@ -82,6 +88,8 @@ impl RuleEvidence {
             handovers: vec![None; members],
             differences: Differences::default(),
             choices: Choices::default(),
+            budgets: Budgets::default(),
+            conduct: vec![Conduct::default(); members],
         }
     }
 
@@ -100,6 +108,7 @@ impl RuleEvidence {
 
     pub(crate) fn note_row(&mut self, now_us: u64, member: usize, change: &RowChange) {
         self.differences.note_row(change);
+        self.budgets.holdings.note_row(change);
         if change.space == Space::Hints
             && (change.before.is_some() || change.after.is_some())
             && let Some((place, _)) = Place::parse(&change.key)
@@ -325,6 +334,7 @@ impl World {
         self.watch_handover(monitor, member);
         self.check_chunk_operations(monitor, member, layout.stamp());
         self.check_rules_after_step(monitor, member);
+        self.watch_reports(monitor, member);
     }
 
     /// Checks an effect of a step before the world carries it out.
@@ -336,6 +346,11 @@ impl World {
             self.note_put_answered(monitor, member, outcome);
         }
         self.check_lack_of_hosts(monitor, member, cause, effect);
+        match effect {
+            Effect::PutDamagedRowsAside => self.check_rows_aside(monitor, member),
+            Effect::Event(ClusterEvent::AutopilotRemoves { .. }) => self.check_automatic_removal(monitor, member),
+            _ => {}
+        }
     }
 
     /// Checks a message that a member or the gateway sends.
@@ -344,6 +359,7 @@ impl World {
             let found = dots::check_message(&monitor.truth, envelope);
             monitor.report(self.now_us, Promise::OneDotOneValue, found);
         }
+        self.check_abstaining(monitor, from, to, &envelope.message);
         self.check_put_message(monitor, from, to, envelope);
         self.check_rules_of_message(monitor, from, to, envelope);
         self.check_evidence(monitor, from, to, &envelope.message);
@@ -359,6 +375,7 @@ impl World {
         in_flight: Option<InFlight>,
         answer: &Answer,
     ) {
+        self.note_store_answer(monitor, token, answer);
         self.check_sloppy_answer(monitor, member, token, answer);
         let is_garbage = in_flight.is_some_and(|asked| self.check_chunk_answer(monitor, &asked, answer));
         if let Some(asked) = in_flight.filter(|_| !is_garbage) {

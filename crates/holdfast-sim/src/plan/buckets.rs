@@ -49,7 +49,8 @@ impl SeedPlan {
         let mut rng = Rng::new(self.seed, Stream::FewHomes);
         let (n, losses) = (rng.between(1, 2) as u8, self.factors.disks_lost_at_once());
         let changes = self.uses(Feature::Members) || self.witness.is_some();
-        let is_enough = losses == 0 || losses < n && !changes && !self.has_two_dead_disks;
+        let is_enough =
+            losses == 0 || losses < n && !self.factors.has_two_victims() && !changes && !self.has_two_dead_disks;
         if let Some(bucket) = self
             .buckets
             .last_mut()

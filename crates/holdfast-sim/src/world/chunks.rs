@@ -10,6 +10,7 @@ use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::request::{ClientRequest, Request};
 use holdfast_store::memory::{ChunkFault, MemoryPiece, StoreEvent};
 
+use super::findings::Item;
 use super::{SimulatedMachine, World};
 use crate::coverage::Situation;
 use crate::machine_set::MachineSet;
@@ -59,6 +60,17 @@ impl World {
         let is_unreadable = self.now_us < self.pieces_unreadable_until_us && !self.healed;
         let read = of.disk.pending_reads.remove(&token);
         let event = of.disk.store.complete_chunk_op(token, fault);
+        if let Some(
+            StoreEvent::ChunkRead(_, Err(ReadError::Corrupt)) | StoreEvent::PieceRead(_, Err(ReadError::Corrupt)),
+        ) = event
+        {
+            for piece in (of.disk.store.pieces()).filter(|piece| piece.is_damaged && Some(piece.header.id) == read) {
+                of.disk.findings.note_failed_read(Item::Piece(piece.id()));
+            }
+        }
+        for (_, partition, id) in of.disk.dropping.extract_if(.., |(of, ..)| *of == token) {
+            self.rules.budgets.holdings.note_dropped_piece(partition, id);
+        }
         if let Some(chunk) = read.and_then(|id| monitor.chunks.by_id.get_mut(&id)) {
             chunk.had_read_error |= match &event {
                 Some(StoreEvent::ChunkRead(_, Ok(Some(_))) | StoreEvent::PieceRead(_, Ok(Some(_)))) => is_unreadable,

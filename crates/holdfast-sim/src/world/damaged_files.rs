@@ -4,6 +4,8 @@
 //! All count as the loss of that disk, so they strike only the machine that may lose its disk. The store is changed when
 //! the process ends, not when the next one starts, so that the checkers of the budget see what is really left.
 
+use std::collections::BTreeSet;
+
 use holdfast_core::node::EndCause;
 use holdfast_core::types::damage::REFILLING_KEY;
 use holdfast_core::types::erasure::PieceId;
@@ -12,7 +14,6 @@ use holdfast_core::types::storage::{Space, Storage};
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::MemoryPiece;
 
-use super::reach::RECOVERED_US;
 use super::{Event, World};
 use crate::coverage::Situation;
 use crate::damaged_store;
@@ -138,14 +139,6 @@ impl World {
         monitor.coverage.note(Situation::TablesDamaged);
         of.disk.store.corrupt_block(space, block);
         of.disk.reads.note_damage(true);
-        self.table_damaged_us = Some(self.now_us);
-    }
-
-    /// Whether the machine that disk faults strike has a damaged table, and `reader` may not have heard that by gossip.
-    pub(super) fn is_table_damage_unknown_to(&self, reader: usize) -> bool {
-        let is_recent = (self.table_damaged_us).is_some_and(|at_us| self.now_us < at_us + RECOVERED_US);
-        self.members[self.victim()].disk.store.has_damaged_table
-            && (is_recent || !self.has_long_reached(reader, self.victim(), self.now_us))
     }
 
     fn lose_rows(&mut self, monitor: &mut Monitor, damage: &PlannedDamage, restart_after_us: u64) {
@@ -185,7 +178,9 @@ impl World {
         damaged_store::lose_pieces(&mut of.disk.store, &lost, self.planted);
         let has_damaged_piece = of.disk.store.pieces().any(|piece| piece.is_damaged);
         of.disk.reads.note_damage(has_damaged_piece);
-        of.has_lost_pieces |= !lost.is_empty();
+        if !lost.is_empty() {
+            (of.has_lost_pieces, of.disk.compared_since_loss) = (true, Some(BTreeSet::new()));
+        }
         let line = || format!("n{victim} has lost {} pieces", lost.len());
         monitor.trace.line(self.now_us, line);
         lost.len() as u64

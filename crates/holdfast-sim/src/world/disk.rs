@@ -19,6 +19,7 @@ use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::format::rows::{decode_manifest, decode_part};
 use holdfast_store::MemoryStore;
 
+use super::findings::{Findings, Item};
 use super::read_watch::ReadWatch;
 use super::worklists::WorklistLog;
 use crate::observation::{RoundKey, RowChange, VersionRows, VoteChange, version_rows};
@@ -32,6 +33,13 @@ pub struct RecordingDisk {
     pub stamp: Option<LayoutStamp>,
     /// The keys of all rows that have rotted on it.
     pub(crate) rotted: Vec<Vec<u8>>,
+    pub(crate) findings: Findings,
+    /// Whether a node has trusted it.
+    pub(crate) was_trusted: bool,
+    /// While it refills lost pieces: the members that have compared their chunks with it.
+    pub(crate) compared_since_loss: Option<BTreeSet<NodeId>>,
+    /// The chunks of which pending removals take pieces.
+    pub(crate) dropping: Vec<(ChunkToken, Partition, ChunkId)>,
     /// The keys of the unreadable records that the present step has written over.
     pub(crate) replaced_rows: Vec<Vec<u8>>,
     /// The parts of the siblings that its node has replaced as a home. It owes a note of garbage for each (rule D10).
@@ -183,6 +191,7 @@ impl RecordingDisk {
     fn begin_removal(&mut self, token: ChunkToken, chunks: &[(Partition, ChunkId)]) {
         self.chunk_operations.push(token);
         for chunk in chunks {
+            self.dropping.push((token, chunk.0, chunk.1));
             self.removed.extend(self.chunk_header(*chunk).map(|_| *chunk));
         }
         let ids = chunks.iter().map(|(_, id)| *id).collect();
@@ -212,6 +221,9 @@ impl Storage for RecordingDisk {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
         let row = self.store.get(space, key);
         self.reads.row(space, key, row.is_err());
+        if row.is_err() {
+            self.findings.note_failed_read(Item::Row(space, key.to_vec()));
+        }
         if space == Space::Bodies {
             self.touched_bodies.borrow_mut().push(key.to_vec());
         }

@@ -312,6 +312,7 @@ impl World {
         self.lower_list_limit(monitor, &mut envelope.message);
         self.fail_read_of_register(monitor, to, &mut envelope.message);
         self.note_for_rules(from, to, &envelope.message);
+        self.note_for_trust(from, to, &envelope);
         self.note_evidence(from, to, &envelope.message);
         self.feed(monitor, to, Input::Peer(self.id_of(from), envelope));
     }

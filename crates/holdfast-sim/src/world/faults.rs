@@ -164,7 +164,6 @@ impl World {
             .trace
             .line(self.now_us, || format!("RELIEF {:?} n{}", fault.kind, fault.member));
         self.check_loss_of_hosts(monitor);
-        self.check_budget(monitor, fault.member);
         let member = &mut self.members[fault.member];
         member.struck_us = self.now_us;
         match fault.kind {

@@ -203,7 +203,7 @@ impl World {
         self.swap_failed_disk(monitor);
         self.check_replaced(monitor);
         self.check_clocks_noticed(monitor);
-        self.watch_budget(monitor);
+        self.check_reports_heard(monitor);
         self.plan_inspections();
     }
 

@@ -1,4 +1,4 @@
-//! Destroys as many disks or hosts as a node's budget allows, or the zone that it promises, and judges the service of the rest (rules T1, T2, T5).
+//! Destroys as many disks or hosts as a node's budget allows, or the zone that it promises (rules T1, T2, T5).
 //! `recovery.rs` then heals the cluster.
 //!
 //! The loss strikes just before or soon after the other faults end, so no later fault adds to it.
@@ -7,7 +7,7 @@ use holdfast_core::layout::{LayoutStamp, MemberRole};
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::context::Context;
-use holdfast_core::types::ids::{NodeId, Partition, RequestId, SYSTEM_BUCKET, VersionId};
+use holdfast_core::types::ids::{NodeId, Partition, RequestId, VersionId};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
@@ -15,27 +15,26 @@ use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::format::rows::decode;
 use holdfast_core::wire::layout_message::LayoutVote;
-use holdfast_core::wire::request::{Answer, PutValue, Request, StateChange, WriteFault};
+use holdfast_core::wire::request::{PutValue, Request};
 use holdfast_store::MemoryStore;
 
+use super::findings::damaged_items;
 use super::lifecycle::COMPARE_EVERY_SHORT_MS;
-use super::{InFlight, Process, World};
-use crate::checkers::layouts::epochs;
+use super::{Process, World};
 use crate::coverage::Situation;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
 use crate::plan::{FaultKind, Setting};
-use crate::promise::Promise;
 
 /// The longest time for which the surviving machines stay off, if they restart.
 const RESTART_US_MAX: u64 = 2_000_000;
 
 /// Disks that were destroyed, until the recovery begins.
 pub(crate) struct Loss {
-    pub(super) disks: MachineSet,
+    pub(crate) disks: MachineSet,
     /// No majority is left, but half of a single machine.
-    pub(super) leaves_half: bool,
-    pub(super) is_zone: bool,
+    pub(crate) leaves_half: bool,
+    pub(crate) is_zone: bool,
     /// Whether all had served for long, so that nobody takes one for stopped on purpose (rule K2).
     pub(super) were_running: bool,
     /// Whether requests that begin now must succeed.
@@ -44,13 +43,13 @@ pub(crate) struct Loss {
 
 /// What an amendment or a removal changes. Its round may need a whole read of that (rule V8).
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ChangedVersion {
-    settings: BucketSettings,
-    partition: Partition,
-    version: VersionId,
+pub(crate) struct ChangedVersion {
+    pub(crate) settings: BucketSettings,
+    pub(crate) partition: Partition,
+    pub(crate) version: VersionId,
     /// The write whose sibling is changed, if this is the null version.
     null_sibling: Option<RequestId>,
-    is_lock: bool,
+    pub(crate) is_lock: bool,
 }
 
 impl ChangedVersion {
@@ -74,7 +73,7 @@ impl ChangedVersion {
         })
     }
 
-    fn is_held_by(&self, store: &MemoryStore) -> bool {
+    pub(crate) fn is_held_by(&self, store: &MemoryStore) -> bool {
         store.rows(Space::Rows).any(|(key, row)| {
             let is_of_bucket = Place::parse(key).is_some_and(|(place, _)| place.bucket == self.settings.id);
             let holds = |record: &Record| match self.null_sibling {
@@ -91,7 +90,8 @@ impl World {
     pub fn spend_budget(&mut self, monitor: &mut Monitor, takes_zone: bool) -> bool {
         let present = self.present();
         let reader = *self.loss_rng.pick(&present);
-        let Some(budget) = self.informed_budget(reader).filter(|_| !self.may_budget_fall(reader)) else {
+        let is_current = self.unreported_to(reader) == MachineSet::default() && !self.may_budget_fall(reader);
+        let Some(budget) = self.informed_budget(reader).ok().filter(|_| is_current) else {
             return false;
         };
         let [of_disks, of_hosts] = self.losses_of(budget.disks, budget.hosts);
@@ -105,20 +105,16 @@ impl World {
             (false, false) => of_disks,
         };
         losses.retain(|loss| !wants_server || loss.iter().all(|disk| !self.layout.is_witness(self.ids[disk])));
-        // No node can count rot that it has not found, so the rotting disk is one of those that are lost. So is a disk that
-        // was refilled, because it may have copied a damaged register as damaged (rule C6).
-        let has_rotted = monitor.coverage.count(Situation::Rotted) > 0;
-        let is_hidden = has_rotted || self.is_table_damage_unknown_to(reader);
-        let has_spread =
-            (has_rotted || self.table_damaged_us.is_some()) && monitor.coverage.count(Situation::RegistersDamaged) > 0;
-        let may_be_damaged =
-            |disk: &usize| is_hidden && *disk == self.victim() || has_spread && self.members[*disk].is_disk_lost;
-        let damaged = MachineSet::from_iter(self.unremoved().iter().filter(may_be_damaged));
+        let damaged = self.secretly_damaged(monitor);
         losses.retain(|loss| *loss != MachineSet::default() && loss.includes(damaged));
         if losses.is_empty() {
             return false;
         }
-        let disks = *self.loss_rng.pick(&losses);
+        let mut disks = *self.loss_rng.pick(&losses);
+        // The damaged disk uses up one of the losses even if it keeps running (rule R5).
+        if !takes_zone && !takes_hosts && disks != damaged && self.loss_rng.per_mille(500) {
+            disks = disks.iter().filter(|disk| !damaged.has(*disk)).collect();
+        }
         let mut forged =
             (monitor.chunks.by_id.values()).filter(|chunk| chunk.is_kept() && chunk.wrong_parity.is_some());
         if !forged.all(|chunk| self.survives_without(disks, chunk)) {
@@ -136,7 +132,6 @@ impl World {
             monitor.coverage.note(Situation::HalvesSparedByVote);
             return false;
         }
-        self.check_budget(monitor, reader);
         let line = || format!("FAULT n{reader} says {budget:?}, and {disks:?} are destroyed");
         monitor.trace.line(self.now_us, line);
         let restarts = self.loss_rng.per_mille(400);
@@ -172,6 +167,20 @@ impl World {
         true
     }
 
+    /// The members with damage that they do not report. No budget can count those, so each is one of the losses that it
+    /// allows. That includes a refilled disk, which may have copied a damaged register as damaged (rule C6).
+    fn secretly_damaged(&self, monitor: &Monitor) -> MachineSet {
+        let has_spread = monitor.coverage.count(Situation::RegistersDamaged) > 0;
+        let is_damaged = |disk: &usize| {
+            let of = &self.members[*disk];
+            let has_damage =
+                of.disk.store.has_damaged_table || damaged_items(&of.disk.store, &Space::ALL).next().is_some();
+            has_damage && !self.own_report(*disk).is_some_and(|report| report.is_damaged)
+                || has_spread && of.is_disk_lost
+        };
+        self.unremoved().iter().filter(is_damaged).collect()
+    }
+
     /// Whether a change is on its way that the reader cannot know of, and that may lower the budget.
     fn may_budget_fall(&self, reader: usize) -> bool {
         let (victim, stamp) = (&self.members[self.victim()], self.layout.stamp());
@@ -194,7 +203,7 @@ impl World {
 
     /// Whether only these disks hold a record whose hint was lost with its stand-in. The budget does not cover that record
     /// until its homes have compared (rule T1), for which they have one lap after the faults.
-    pub(super) fn takes_rest_of_lost_hint(&self, disks: MachineSet) -> bool {
+    pub(crate) fn takes_rest_of_lost_hint(&self, disks: MachineSet) -> bool {
         let holders = |(row, lost): &(Vec<u8>, Context), space: Space| {
             let context_on = |member: usize| self.members[member].disk.context_of(space, row);
             let holds = |member: &usize| context_on(*member).is_some_and(|context| context.includes(lost));
@@ -246,82 +255,5 @@ impl World {
     #[must_use]
     pub fn owes_answers(&self) -> bool {
         self.in_flight.values().any(|asked| asked.owed_by.is_some())
-    }
-
-    /// The promise by which a request that begins now must succeed.
-    pub(super) fn promise_of_service(&self, request: &Request) -> Option<Promise> {
-        let loss = self.loss.as_ref().filter(|loss| loss.is_service_owed)?;
-        if !loss.leaves_half {
-            let wants_all_homes = matches!(request, Request::Put(put) if put.w.is_some());
-            return (!wants_all_homes).then_some(Promise::SurvivorsServe);
-        }
-        let (settings, key) = match request {
-            Request::Get(get) => (get.settings, Some(&get.key.key)),
-            Request::List(list) => (list.settings, None),
-            other => return matches!(other, Request::ReadChunk(_)).then_some(Promise::HalvesRead),
-        };
-        let mut nodes = self.members.iter().filter_map(|of| of.running(self.now_us));
-        let has_restarted = nodes.any(|node| node.trust() != Trust::Sound);
-        let proposals = self.members.iter().flat_map(|of| of.disk.store.rows(Space::Proposals));
-        let mut proposed = proposals.filter_map(|(row, _)| Place::parse(row));
-        let awaits_round = (settings.strict || settings.id == SYSTEM_BUCKET)
-            && proposed.any(|(place, _)| place.bucket == settings.id && key.is_none_or(|key| *key == place.key));
-        let may_fail = awaits_round || settings.strict && has_restarted;
-        (!may_fail).then_some(Promise::HalvesRead)
-    }
-
-    /// Whether a write was refused for want of a whole read, in which only destroyed members were silent that no budget
-    /// covers: spares, or a zone, which may be taking writes alone (rules V8, Z2).
-    ///
-    /// A member must say that nothing has changed. A gateway that has asked several members reports an unknown outcome, and
-    /// this check cannot tell that from one which the gateway relays.
-    fn awaits_only_uncovered_members(&self, member: usize, answer: &Answer) -> bool {
-        let (Some(loss), Answer::WriteFailed(error)) = (&self.loss, answer) else {
-            return false;
-        };
-        let is_uncovered = |node: &NodeId| {
-            (loss.is_zone || self.layout.role(*node) == Some(MemberRole::Spare))
-                && self.number_of(*node).is_some_and(|disk| loss.disks.has(disk))
-        };
-        (error.state == StateChange::Unchanged || error.state == StateChange::Unknown && self.is_gateway(member))
-            && matches!(&error.fault, WriteFault::Unavailable { needed: 1, reached: 0, down }
-                if !down.is_empty() && down.iter().all(is_uncovered))
-    }
-
-    /// Whether a round cannot do without the destroyed members: it locks a null version, or a surviving home lacks the
-    /// version, which a silent zone may hold alone (rules V8, Z2).
-    fn needs_whole_read(&self, changed: &ChangedVersion) -> bool {
-        let Some(loss) = &self.loss else { return false };
-        let homes = self.layout.homes(changed.partition, changed.settings.copies());
-        let mut survivors = homes
-            .filter_map(|home| self.number_of(home))
-            .filter(|home| !loss.disks.has(*home));
-        changed.is_lock && changed.version.is_null()
-            || loss.is_zone
-                && changed.settings.sloppy
-                && survivors.any(|home| !changed.is_held_by(&self.members[home].disk.store))
-    }
-
-    pub(crate) fn check_service(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) {
-        let Some(promise) = asked.owed_by else { return };
-        monitor.coverage.note(if promise == Promise::HalvesRead {
-            Situation::ReadsOfHalves
-        } else {
-            Situation::RequestsAfterLoss
-        });
-        if self.awaits_only_uncovered_members(asked.member, answer)
-            && asked.changed.is_some_and(|changed| self.needs_whole_read(&changed))
-        {
-            return;
-        }
-        // The client has spent the time of its body on retries during the earlier faults.
-        let is_late = matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::CommitDeadlinePassed);
-        if !is_late && epochs::check_undisturbed(answer, self.now_us - asked.arrival_us).is_some() {
-            let what = format!(
-                "n{} fails a request after a loss within the budget: {answer:?}",
-                asked.member
-            );
-            monitor.violated(self.now_us, promise, what);
-        }
     }
 }

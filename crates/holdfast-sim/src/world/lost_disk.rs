@@ -1,7 +1,9 @@
 //! Lost disks, and disks restored from an old backup (rules S1, S2).
 //!
-//! While faults last, both happen to one machine only, as bit rot does: an acknowledged write is on W disks, so
+//! While faults last, both happen to one machine only: an acknowledged write is on W disks, so
 //! nothing helps against the loss of W. A second machine loses its disk if W is 3, or once the cluster is repaired.
+
+use std::collections::BTreeSet;
 
 use holdfast_core::types::ids::{ActorId, NodeId, Tick};
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
@@ -111,6 +113,7 @@ impl World {
         self.lost_hints.extend(hints.filter_map(|(row, _)| with_context(row)));
         of.disk.replace_store(store);
         of.is_disk_lost = true;
+        of.disk.compared_since_loss = copies.is_none().then(BTreeSet::new);
         // The runtime keeps the newest layout apart from the store, but may lose that, too.
         if let Some(newest) = of.layout.take().filter(|_| self.change_rng.per_mille(500)) {
             of.first_layout = Some(newest);

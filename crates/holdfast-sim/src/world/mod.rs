@@ -18,12 +18,13 @@ mod effects;
 mod event;
 pub(crate) mod failing_disk;
 mod faults;
+pub(crate) mod findings;
 mod gateway;
 mod gossip;
 mod hosts;
 pub(crate) mod lifecycle;
 mod loads;
-mod losses;
+pub(crate) mod losses;
 mod lost_disk;
 mod machine;
 mod members;
@@ -35,7 +36,7 @@ pub(crate) mod reach;
 mod read_watch;
 mod recovery;
 mod rollback;
-mod rot;
+pub(crate) mod rot;
 mod situations;
 mod stretches;
 mod wide_area;
@@ -47,7 +48,7 @@ use std::sync::Arc;
 
 use event::{Event, addressee};
 use holdfast_core::gateway::GatewayInput;
-use holdfast_core::layout::{Budget, Layout, LayoutStamp};
+use holdfast_core::layout::{Layout, LayoutStamp};
 use holdfast_core::node::Input;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{ChunkId, ClusterId, NodeId, Partition};
@@ -113,8 +114,8 @@ pub(crate) struct InFlight {
     pub(crate) write: Option<(WriteIx, u8)>,
     pub(crate) chunk: Option<chunks::ChunkRequest>,
     /// The promise that it breaks if it fails.
-    owed_by: Option<Promise>,
-    changed: Option<losses::ChangedVersion>,
+    pub(crate) owed_by: Option<Promise>,
+    pub(crate) changed: Option<losses::ChangedVersion>,
 }
 
 pub enum WorldStep {
@@ -200,13 +201,10 @@ pub struct World {
     pub(crate) old_copy: Option<lost_disk::DiskBackup>,
     /// Damage that strikes right after the victim's next sync.
     pub(crate) aimed_damage: Option<Box<damaged_files::PlannedDamage>>,
-    /// When a table of the victim was last damaged.
-    pub(crate) table_damaged_us: Option<u64>,
     /// The rows for which a disk held a hint when it was lost, each with the context of that hint.
     pub(crate) lost_hints: Vec<(Vec<u8>, Context)>,
     /// Two disks that have died together, until the operator has replaced them.
     pub(crate) dead_disks: Option<[NodeId; 2]>,
-    pub(crate) last_budget: Option<Budget>,
     pub(crate) loss: Option<losses::Loss>,
     pub(crate) recovery: Option<recovery::Recovery>,
     /// Events processed, to notice a run that would never end.
@@ -270,10 +268,8 @@ impl World {
             faults_left: plan.fault_count,
             old_copy: None,
             aimed_damage: None,
-            table_damaged_us: None,
             lost_hints: Vec::new(),
             dead_disks: None,
-            last_budget: None,
             loss: None,
             recovery: None,
             undecided_in: None,
@@ -507,6 +503,7 @@ impl World {
     fn arrive(&mut self, monitor: &mut Monitor, member: usize, token: ClientToken, request: ClientRequest) {
         self.note_chunk_request(monitor, token, &request);
         self.note_sloppy_request(token, &request);
+        self.note_store_request(monitor, token, &request.what);
         if self.is_gateway(member) {
             self.rules.puts[self.members.len()].note_request(&request);
             self.feed_gateway(monitor, GatewayInput::Client(token, request));

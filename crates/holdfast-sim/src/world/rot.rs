@@ -1,10 +1,9 @@
 //! Bit rot: data on a disk that can no longer be read.
 //!
-//! It affects one machine of a run, and there only data that another member has, too, because
-//! nothing else can be repaired. At the end all of it must be repaired.
+//! It affects one machine of a run, if possible another than the one that dies or loses its disk (rule R5). It strikes
+//! only data that a third member has, too, because nothing else can be repaired. At the end all of it must be repaired.
 
 use bytes::Bytes;
-use holdfast_core::layout::MemberRole;
 use holdfast_core::types::erasure::{Piece, PieceId};
 use holdfast_core::types::paxos::AcceptorState;
 use holdfast_core::types::place::{Place, after_prefix};
@@ -18,12 +17,11 @@ use holdfast_core::wire::round_message::RoundReply;
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::MemoryPiece;
 
-use super::{Process, World};
+use super::World;
+use super::findings::Item;
 use crate::coverage::Situation;
+use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
-use crate::promise::Promise;
-use crate::trace_text;
-use crate::truth::n_of_any;
 
 /// Rows and chunks that rot at a time.
 const AT_ONCE: u64 = 4;
@@ -33,7 +31,7 @@ const REPAIR_READS_LOST_PER_MILLE: u64 = 300;
 
 /// The spaces that may rot, and where another member may have the same row: a hint on one node can
 /// be a home's row on another.
-const ROTTING: [(Space, [Space; 2]); 7] = [
+pub(crate) const ROTTING: [(Space, [Space; 2]); 7] = [
     (Space::Rows, [Space::Rows; 2]),
     (Space::Bodies, [Space::Bodies; 2]),
     (Space::Uploads, [Space::Uploads; 2]),
@@ -44,7 +42,7 @@ const ROTTING: [(Space, [Space; 2]); 7] = [
 ];
 
 /// The spaces that a node can make again from its own records.
-const DERIVED: [Space; 2] = [Space::Versions, Space::HintVersions];
+pub(crate) const DERIVED: [Space; 2] = [Space::Versions, Space::HintVersions];
 
 /// Whether all rows of a key can be read. If both a record and its body have rotted, nothing tells
 /// which bodies the key had.
@@ -76,27 +74,21 @@ enum Shared {
     Bytes(Bytes),
 }
 
-#[derive(Clone, Debug)]
-enum Thing {
-    Row(Space, Vec<u8>),
-    Piece(PieceId),
-}
-
 /// The readable register with the highest ballot. A round will probably find its damage while the faults last.
-fn busiest_register(store: &MemoryStore) -> Option<Thing> {
+fn busiest_register(store: &MemoryStore) -> Option<Item> {
     let promised = |row: &[u8]| Some(decode::<AcceptorState>("row of a round", row).ok()?.promised);
     let readable = (store.rows(Space::Registers)).filter(|(key, _)| store.get(Space::Registers, key).is_ok());
     let (key, _) = readable.max_by_key(|(_, row)| promised(row))?;
-    Some(Thing::Row(Space::Registers, key.to_vec()))
+    Some(Item::Row(Space::Registers, key.to_vec()))
 }
 
 impl World {
     /// Damages data of the victim that another member has, too.
     pub(super) fn rot(&mut self, monitor: &mut Monitor) {
-        let victim = self.victim();
+        let victim = self.plan.rot_victim();
         for turn in 0..=AT_ONCE {
             let mut things = self.things_others_have(monitor, victim);
-            if turn == AT_ONCE {
+            if turn == AT_ONCE && self.may_registers_rot() {
                 things = Vec::from_iter(busiest_register(&self.members[victim].disk.store));
             }
             if things.is_empty() {
@@ -105,18 +97,19 @@ impl World {
             let thing = things.swap_remove(self.fault_rng.below(things.len() as u64) as usize);
             let store = &mut self.members[victim].disk.store;
             let rots = match &thing {
-                Thing::Row(space, key) => store.corrupt(*space, key),
-                Thing::Piece(id) => store.corrupt_piece(*id),
+                Item::Row(space, key) => store.corrupt(*space, key),
+                Item::Piece(id) => store.corrupt_piece(*id),
+                Item::Table => unreachable!("tables do not rot"),
             };
             if rots {
                 self.members[victim].disk.reads.note_damage(true);
-                if let Thing::Row(_, row) = &thing {
+                if let Item::Row(_, row) = &thing {
                     self.members[victim].disk.rotted.push(row.clone());
                 }
                 monitor.coverage.note(Situation::Rotted);
-                let is_index = matches!(&thing, Thing::Row(space, _) if DERIVED.contains(space));
+                let is_index = matches!(&thing, Item::Row(space, _) if DERIVED.contains(space));
                 monitor.coverage.add(Situation::IndexRotted, is_index.into());
-                let is_fragment = matches!(&thing, Thing::Piece(id) if id.piece != Piece::Copy);
+                let is_fragment = matches!(&thing, Item::Piece(id) if id.piece != Piece::Copy);
                 monitor.coverage.add(Situation::FragmentsRotted, is_fragment.into());
                 monitor
                     .trace
@@ -141,25 +134,6 @@ impl World {
             && self.rng.per_mille(REPAIR_READS_LOST_PER_MILLE)
     }
 
-    /// Checks the unreadable records that a member has replaced in a step. It need not wait for a removed member.
-    pub(crate) fn check_replaced_rows(&mut self, monitor: &mut Monitor, member: usize) {
-        for row in std::mem::take(&mut self.members[member].disk.replaced_rows) {
-            if let Process::Up(node) = &self.members[member].process
-                && let Some((place, _)) = Place::parse(&row)
-                && let Some(copies) = n_of_any(&node.registry(), place.bucket)
-            {
-                let homes = node.layout().homes(place.partition, copies);
-                let homes = homes.filter(|home| node.layout().role(*home) != Some(MemberRole::Gone));
-                let others = homes
-                    .filter_map(|home| self.number_of(home))
-                    .filter(|home| *home != member);
-                let found = self.rules.repairs.check_replaced(member, &row, &Vec::from_iter(others));
-                monitor.coverage.note(Situation::UnreadableRecordsReplaced);
-                monitor.report(self.now_us, Promise::AllHomesRead, found);
-            }
-        }
-    }
-
     /// Lets a home fail to read a register that another home is repairing, as after a passing I/O error. Lasting damage
     /// on two of three homes could not be repaired (rule C6).
     pub(super) fn fail_read_of_register(&mut self, monitor: &mut Monitor, to: usize, message: &mut Message) {
@@ -178,30 +152,19 @@ impl World {
         }
     }
 
-    /// Data that rotted and was not repaired.
-    #[must_use]
-    pub fn rotten(&self) -> Option<String> {
-        let victim = self.victim();
-        let store = &self.members[victim].disk.store;
-        for space in ROTTING.map(|(space, _)| space).into_iter().chain(DERIVED) {
-            for (key, _) in store.rows(space) {
-                if store.get(space, key) == Err(ReadError::Corrupt) {
-                    let place = Place::parse(key).map(|(place, _)| place.key);
-                    return Some(format!("n{victim} still cannot read its {space:?} row of {place:?}"));
-                }
-            }
-        }
-        let unreadable = store.pieces().map(MemoryPiece::id).find(|id| !store.has_piece(*id));
-        unreadable.map(|id| format!("n{victim} still cannot read {}", trace_text::piece_id(id)))
+    /// A majority has what matters of the registers, so a minority may lose any of them. Two of three homes may not.
+    fn may_registers_rot(&self) -> bool {
+        self.plan.rot_victim() == self.victim() || self.plan.factors.disks_lost_at_once() > 1
     }
 
     /// Rows and copies that another member has synced, too, and pieces that the others can make again.
-    fn things_others_have(&self, monitor: &Monitor, victim: usize) -> Vec<Thing> {
+    fn things_others_have(&self, monitor: &Monitor, victim: usize) -> Vec<Item> {
         let store = &self.members[victim].disk.store;
+        let unsound = MachineSet::from_iter([victim, self.victim()]);
         let others: Vec<&MemoryStore> = self
             .present()
             .into_iter()
-            .filter(|other| *other != victim && Some(*other) != self.plan.second_victim())
+            .filter(|other| !unsound.has(*other) && Some(*other) != self.plan.second_victim())
             .map(|other| &self.members[other].disk.store)
             .filter(|other| other.unsynced_count() == 0)
             .collect();
@@ -218,31 +181,26 @@ impl World {
                 // A chunk names the homes that it is owed to, so its row can be made again.
                 let is_spare = space == Space::ChunkHints || is_sound(store, key) && others.iter().any(has_it);
                 if is_spare && store.get(space, key).is_ok() {
-                    things.push(Thing::Row(space, key.to_vec()));
+                    things.push(Item::Row(space, key.to_vec()));
                 }
             }
         }
         for space in DERIVED {
-            things.extend(store.rows(space).map(|(key, _)| Thing::Row(space, key.to_vec())));
+            things.extend(store.rows(space).map(|(key, _)| Item::Row(space, key.to_vec())));
         }
-        // A majority has what matters of these, so one machine may lose any of them.
-        for space in [Space::Registers, Space::Proposals, Space::Receipts] {
-            things.extend(
-                store
-                    .rows(space)
-                    .take(8)
-                    .map(|(key, _)| Thing::Row(space, key.to_vec())),
-            );
+        let registers = [Space::Registers, Space::Proposals, Space::Receipts];
+        for space in registers.into_iter().filter(|_| self.may_registers_rot()) {
+            things.extend(store.rows(space).take(8).map(|(key, _)| Item::Row(space, key.to_vec())));
         }
         let is_spare = |id: &PieceId| match monitor.chunks.by_id.get(&id.chunk) {
-            Some(chunk) => self.survives_without([victim].into_iter().collect(), chunk),
+            Some(chunk) => self.survives_without(unsound, chunk),
             None => others.iter().any(|other| other.has_piece(*id)),
         };
         let pieces = store
             .pieces()
             .map(MemoryPiece::id)
             .filter(|id| store.has_piece(*id) && is_spare(id));
-        things.extend(pieces.map(Thing::Piece));
+        things.extend(pieces.map(Item::Piece));
         things
     }
 }

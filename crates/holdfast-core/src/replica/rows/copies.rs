@@ -492,7 +492,8 @@ pub(crate) struct Merged {
 
 impl Content {
     /// The length of the sibling's body row, which holds a small body or a manifest. `None` for an empty body.
-    pub(crate) const fn body_length(&self) -> Option<u32> {
+    #[must_use]
+    pub const fn body_length(&self) -> Option<u32> {
         match self.body {
             BodyForm::Empty => None,
             BodyForm::Inline { length, .. } | BodyForm::Manifest { length, .. } => Some(length),

@@ -94,6 +94,7 @@ impl World {
             && self.plan.erasure.is_none()
             && victim.is_dead
             && victim.failed_run.is_some()
+            && !self.knows_damage()
             && is_replaceable(&self.layout, victim.id, n)
     }
 
