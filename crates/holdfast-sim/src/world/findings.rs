@@ -60,8 +60,8 @@ pub fn damaged_items<'a>(store: &'a MemoryStore, spaces: &'a [Space]) -> impl It
 
 #[derive(Clone, Copy, Debug)]
 enum Progress {
-    /// The member has not reported damage since this time, at which it found this.
-    Found(u64),
+    /// The member has not reported damage since it found this.
+    Found,
     /// The member reported damage after this batch.
     Reported(WriteSeq),
     /// A restart must not end the report.
@@ -75,7 +75,8 @@ enum Progress {
 pub struct Findings {
     /// The reads that have failed in the present step.
     met: RefCell<Vec<Item>>,
-    known: BTreeMap<Item, Progress>,
+    /// Each with the time at which it was found.
+    known: BTreeMap<Item, (u64, Progress)>,
 }
 
 impl Findings {
@@ -84,7 +85,7 @@ impl Findings {
     }
 
     pub fn note_restart(&mut self) {
-        self.known.retain(|_, progress| matches!(progress, Progress::Durable));
+        self.known.retain(|_, (_, progress)| matches!(progress, Progress::Durable));
     }
 
     #[must_use]
@@ -94,13 +95,15 @@ impl Findings {
 
     /// Takes in the reads of a step. Returns whether they have found something new.
     pub fn end_step(&mut self, now_us: u64, store: &MemoryStore) -> bool {
-        self.met
-            .get_mut()
-            .extend(store.has_damaged_table.then_some(Item::Table));
+        if store.has_damaged_table {
+            self.met.get_mut().push(Item::Table);
+        } else if self.known.is_empty() && self.met.get_mut().is_empty() {
+            return false;
+        }
         self.known.retain(|item, _| item.is_damaged(store));
         let count_before = self.known.len();
         for item in self.met.get_mut().drain(..).filter(|item| item.is_damaged(store)) {
-            self.known.entry(item).or_insert(Progress::Found(now_us));
+            self.known.entry(item).or_insert((now_us, Progress::Found));
         }
         self.known.len() > count_before
     }
@@ -114,16 +117,17 @@ impl Findings {
         is_reported: bool,
     ) -> Option<Item> {
         let mut missed = None;
-        for (item, progress) in &mut self.known {
+        for (item, (found_us, progress)) in &mut self.known {
             let within_us = if matches!(item, Item::Row(..)) {
                 ROW_REPORTED_WITHIN_US
             } else {
                 0
             };
             *progress = match (*progress, is_reported) {
-                (Progress::Found(_), true) => Progress::Reported(store.last_write()),
+                (Progress::Found, true) => Progress::Reported(store.last_write()),
                 (Progress::Reported(seq), true) if seq <= store.last_synced() => Progress::Durable,
-                (Progress::Found(at_us), false) if now_us < at_us.max(runs_since_us) + within_us => continue,
+                (Progress::Found | Progress::Reported(_), false) if now_us < runs_since_us.max(*found_us) + within_us => Progress::Found,
+(Progress::Durable, false) if now_us < *found_us + within_us => Progress::Found,
                 (Progress::Missed, _) | (_, true) => continue,
                 (_, false) => {
                     missed = Some(item.clone());

@@ -186,7 +186,7 @@ impl World {
         if !holdings.add(stored, &self.disks(monitor)) {
             monitor.decline(
                 Promise::BudgetHolds,
-                "a write is replaced or collected before its answer",
+                "an answer names no sibling or chunk that is still on a disk",
             );
         }
         self.rules.budgets.holdings = holdings;

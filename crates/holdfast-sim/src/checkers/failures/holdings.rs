@@ -25,6 +25,9 @@ use crate::truth::Truth;
 use crate::truth::chunks::{ChunksTruth, HeldPiece};
 use crate::world::findings::Findings;
 
+/// The spaces of the records and of the bodies, on a home and on a stand-in.
+const HELD: [(Space, Space); 2] = [(Space::Rows, Space::Bodies), (Space::Hints, Space::HintBodies)];
+
 /// Something that a client was told is stored.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Stored {
@@ -95,6 +98,19 @@ impl Disks<'_> {
         Ok(())
     }
 
+    fn has_seen(&self, stored: &Stored) -> bool {
+        let Stored::Write(row, dot) = stored else { return true };
+        let mut records = (0..self.stores.len()).flat_map(|machine| HELD.map(|(space, _)| self.record_on(machine, space, row)));
+        records.any(|record| record.is_some_and(|record| record.find(*dot).is_some()))
+    }
+
+    fn record_on(&self, machine: usize, space: Space, row: &[u8]) -> Option<Record> {
+        let (store, findings) = self.stores[machine];
+        let value = findings.row(store, space, row)?;
+        let value = if space == Space::Hints { row_in_hint(&value).ok()? } else { &value };
+        decode_row(value).ok().map(|(_, record)| record)
+    }
+
     fn is_garbage(&self, id: ChunkId) -> bool {
         self.chunks.removed.contains(&id) || self.chunks.by_id.get(&id).is_some_and(|chunk| chunk.is_collected)
     }
@@ -127,15 +143,8 @@ impl Disks<'_> {
         let Some((place, _)) = Place::parse(row) else {
             return Err(Obsolete);
         };
-        for (records, bodies) in [(Space::Rows, Space::Bodies), (Space::Hints, Space::HintBodies)] {
-            let value = findings.row(store, records, row);
-            let value = value.as_deref().and_then(|value| match records {
-                Space::Hints => row_in_hint(value).ok(),
-                _ => Some(value),
-            });
-            let Some(Ok((_, record))) = value.map(decode_row) else {
-                continue;
-            };
+        for (records, bodies) in HELD {
+            let Some(record) = self.record_on(machine, records, row) else { continue };
             if has_replaced(&record, dot) {
                 return Err(Obsolete);
             }
@@ -170,9 +179,10 @@ pub struct Holdings {
 }
 
 impl Holdings {
-    /// Adds what a node has just acknowledged. Returns false if it is not on any disk, as after a late retry.
+    /// Adds what a node has just acknowledged. Returns false if it is not on any disk, as after a late retry, or
+    /// after a round that has left no sibling under its dot.
     pub fn add(&mut self, stored: Stored, disks: &Disks<'_>) -> bool {
-        let holders = disks.holders(&stored);
+        let holders = disks.holders(&stored).filter(|_| disks.has_seen(&stored));
         let Some(holders) = holders.filter(|holders| holders.survive(MachineSet::default())) else {
             return false;
         };

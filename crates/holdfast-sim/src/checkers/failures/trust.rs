@@ -144,9 +144,9 @@ impl Conduct {
                 PieceReply::Made(_, MakeOutcome::Confirmed(_)) => (true, "confirms a piece"),
                 _ => return None,
             },
-            // The rows of an old copy could bring back what was deleted.
+            // The rows of an old copy could bring back what was deleted. The hints of a new write cannot.
             Message::Write(write) => (
-                is_unconfirmed && write.purpose != WritePurpose::Commit,
+                is_unconfirmed && write.purpose != WritePurpose::Commit && write.stands_for.is_empty(),
                 "spreads its rows",
             ),
             Message::Compare { .. } | Message::CompareReply { result: Ok(_), .. } => {
