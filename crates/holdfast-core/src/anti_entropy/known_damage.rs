@@ -118,6 +118,10 @@ impl AntiEntropy {
 }
 
 impl AntiEntropyStep<'_> {
+    pub(crate) fn note_damaged_key(&mut self, place: &Place) {
+        self.anti_entropy.damage.note_key(place);
+    }
+
     /// Notes that a scrub begins at the first row. If an early scrub is due, this one counts as it, and the separate
     /// scrub of the Paxos registers starts too.
     pub(super) fn whole_scrub_begun(&mut self) {

@@ -389,6 +389,9 @@ impl NodeDispatch<'_> {
         for node in follow_ups.catch_up {
             self.step.anti_entropy_mut().catch_up_with(node);
         }
+        for place in &follow_ups.damaged_keys {
+            self.step.anti_entropy_mut().note_damaged_key(place);
+        }
         for place in follow_ups.read_repairs {
             let n = self.step.buckets().n_of(place.bucket);
             ReadRepairOp::spawn(self.step.anti_entropy_mut(), &place, n);

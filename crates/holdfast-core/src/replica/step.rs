@@ -496,6 +496,8 @@ pub(crate) struct FollowUps {
     pub(crate) handoffs: Vec<NodeId>,
     /// Keys whose copy on this disk is damaged.
     pub(crate) read_repairs: Vec<Place>,
+    /// Further such keys, whose repair must not begin now.
+    pub(crate) damaged_keys: Vec<Place>,
     /// Rows of uploads and parts whose copy on this disk is damaged, each with the time at which it was read.
     pub(crate) upload_repairs: Vec<(MultipartRow, u64)>,
     /// Members to compare with, since this node has just learnt that its disk is no old copy.

@@ -85,7 +85,8 @@ impl Findings {
     }
 
     pub fn note_restart(&mut self) {
-        self.known.retain(|_, (_, progress)| matches!(progress, Progress::Durable));
+        self.known
+            .retain(|_, (_, progress)| matches!(progress, Progress::Durable));
     }
 
     #[must_use]
@@ -126,8 +127,12 @@ impl Findings {
             *progress = match (*progress, is_reported) {
                 (Progress::Found, true) => Progress::Reported(store.last_write()),
                 (Progress::Reported(seq), true) if seq <= store.last_synced() => Progress::Durable,
-                (Progress::Found | Progress::Reported(_), false) if now_us < runs_since_us.max(*found_us) + within_us => Progress::Found,
-(Progress::Durable, false) if now_us < *found_us + within_us => Progress::Found,
+                (Progress::Found | Progress::Reported(_), false)
+                    if now_us < runs_since_us.max(*found_us) + within_us =>
+                {
+                    Progress::Found
+                }
+                (Progress::Durable, false) if now_us < *found_us + within_us => Progress::Found,
                 (Progress::Missed, _) | (_, true) => continue,
                 (_, false) => {
                     missed = Some(item.clone());

@@ -70,8 +70,13 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
                 None => serve_read(step, &place, known, bodies),
             });
             // A repair's own read starts no further repair, or two damaged homes would keep each other busy.
-            if !to_merge && matches!(result, Err(Refusal::Damaged)) {
-                repair_own_copy(step, &place);
+            // The damage counts all the same (rule R5), and the next comparison retries its repair.
+            if matches!(result, Err(Refusal::Damaged)) {
+                if !to_merge {
+                    repair_own_copy(step, &place);
+                } else if step.buckets().is_home_of(step.me(), &place) {
+                    step.io_mut().follow_ups.damaged_keys.push(place);
+                }
             }
             let reply = Message::ReadReply { op, result };
             if is_before_lock {

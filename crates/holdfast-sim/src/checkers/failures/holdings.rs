@@ -100,14 +100,19 @@ impl Disks<'_> {
 
     fn has_seen(&self, stored: &Stored) -> bool {
         let Stored::Write(row, dot) = stored else { return true };
-        let mut records = (0..self.stores.len()).flat_map(|machine| HELD.map(|(space, _)| self.record_on(machine, space, row)));
+        let mut records =
+            (0..self.stores.len()).flat_map(|machine| HELD.map(|(space, _)| self.record_on(machine, space, row)));
         records.any(|record| record.is_some_and(|record| record.find(*dot).is_some()))
     }
 
     fn record_on(&self, machine: usize, space: Space, row: &[u8]) -> Option<Record> {
         let (store, findings) = self.stores[machine];
         let value = findings.row(store, space, row)?;
-        let value = if space == Space::Hints { row_in_hint(&value).ok()? } else { &value };
+        let value = if space == Space::Hints {
+            row_in_hint(&value).ok()?
+        } else {
+            &value
+        };
         decode_row(value).ok().map(|(_, record)| record)
     }
 
@@ -144,7 +149,9 @@ impl Disks<'_> {
             return Err(Obsolete);
         };
         for (records, bodies) in HELD {
-            let Some(record) = self.record_on(machine, records, row) else { continue };
+            let Some(record) = self.record_on(machine, records, row) else {
+                continue;
+            };
             if has_replaced(&record, dot) {
                 return Err(Obsolete);
             }
