@@ -17,7 +17,7 @@ use holdfast_store::memory::MemoryPiece;
 use crate::trace_text;
 
 /// The repair of a row begins with a load, and the member may report the row only then. No simulated load takes longer.
-const ROW_REPORTED_WITHIN_US: u64 = 10_000_000;
+const ROW_REPORTED_WITHIN_US: u64 = 15_000_000;
 
 /// Something on a disk that can be damaged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

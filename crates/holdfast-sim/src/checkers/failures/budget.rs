@@ -10,7 +10,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::quorum::majority;
 
-use crate::checkers::failures::trust::Report;
+use crate::checkers::failures::trust::DiskReport;
 
 /// Checks that a budget subtracts every member that its node knows to be down, removed, refilling or damaged. This needs
 /// no write that lies on just those members.
@@ -25,7 +25,7 @@ pub fn check_counted(node: &Node, budget: Budget) -> Option<String> {
     let is_removed = |member: NodeId| layout.role(member) == Some(MemberRole::Gone);
     let is_away = |member: NodeId| !node.is_up(member) || removals.contains(&member);
     let counted = layout.members().iter().filter(|member| {
-        let is_unsound = Report::heard_by(node, member.id).is_some_and(Report::is_loss)
+        let is_unsound = DiskReport::heard_by(node, member.id).is_some_and(DiskReport::is_loss)
             || layout.uncovered_members().contains(&member.id);
         !layout.is_spare_or_drained_spare(member.id) && (is_removed(member.id) || is_away(member.id) || is_unsound)
     });

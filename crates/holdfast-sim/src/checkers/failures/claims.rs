@@ -17,7 +17,7 @@ use holdfast_core::wire::request::{Answer, Request};
 
 use crate::checkers::failures::budget;
 use crate::checkers::failures::holdings::{Disks, Holders, Holdings, Stored};
-use crate::checkers::failures::trust::Report;
+use crate::checkers::failures::trust::DiskReport;
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
 use crate::machine_set::MachineSet;
@@ -122,7 +122,7 @@ impl World {
         let lost = self.lost_to(reader);
         let is_unreported = |member: &usize| {
             let (of, own) = (&self.members[*member], self.own_report(*member));
-            let heard = self.node_of(reader).and_then(|node| Report::heard_by(node, of.id));
+            let heard = self.node_of(reader).and_then(|node| DiskReport::heard_by(node, of.id));
             let has_findings = !of.disk.findings.is_empty();
             of.is_old_copy
                 || has_findings && !own.is_some_and(|own| own.is_damaged)

@@ -9,7 +9,7 @@ use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
 
 use crate::checkers::failures::holdings::Stored;
-use crate::checkers::failures::trust::{self, Conduct, Report};
+use crate::checkers::failures::trust::{self, Conduct, DiskReport};
 use crate::coverage::Situation;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
@@ -20,8 +20,8 @@ use crate::world::{Process, World};
 
 impl World {
     /// What a running member gossips about its disk.
-    pub(crate) fn own_report(&self, member: usize) -> Option<Report> {
-        Report::heard_by(self.node_of(member)?, self.ids[member])
+    pub(crate) fn own_report(&self, member: usize) -> Option<DiskReport> {
+        DiskReport::heard_by(self.node_of(member)?, self.ids[member])
     }
 
     /// Checks a member's reports and its budget after a step, before its messages leave.
@@ -52,7 +52,7 @@ impl World {
         self.watch_budget(monitor, member, has_started || has_found);
     }
 
-    fn check_findings(&mut self, monitor: &mut Monitor, member: usize, report: Report) {
+    fn check_findings(&mut self, monitor: &mut Monitor, member: usize, report: DiskReport) {
         let of = &mut self.members[member];
         let runs_since_us = of.up_since_us.max(of.paused_until_us);
         let missed = (of.disk.findings).unreported(self.now_us, runs_since_us, &of.disk.store, report.is_damaged);
@@ -70,7 +70,7 @@ impl World {
     }
 
     /// Checks a new report of a member that has lost pieces.
-    fn check_refill_report(&mut self, monitor: &mut Monitor, member: usize, report: Report) {
+    fn check_refill_report(&mut self, monitor: &mut Monitor, member: usize, report: DiskReport) {
         let of = &mut self.members[member];
         let (Process::Up(node), Some(compared)) = (&of.process, &of.disk.compared_since_loss) else {
             return;
@@ -175,7 +175,7 @@ impl World {
             let is_overdue = |since_us: u64| since_us + trust::HEARD_WITHIN_US <= self.now_us;
             let is_behind = |observer: &&usize| {
                 self.node_of(**observer)
-                    .is_some_and(|node| Report::heard_by(node, self.ids[member]) != Some(report))
+                    .is_some_and(|node| DiskReport::heard_by(node, self.ids[member]) != Some(report))
                     && self.pair(**observer, member).good_since_us.is_some_and(is_overdue)
             };
             if is_overdue(since_us) {

@@ -29,14 +29,14 @@ pub const HEARD_WITHIN_US: u64 = 20_000_000;
 
 /// What one process gossips about its disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Report {
+pub struct DiskReport {
     pub run: u64,
     pub trust: Trust,
     pub is_refilling: bool,
     pub is_damaged: bool,
 }
 
-impl Report {
+impl DiskReport {
     /// What a node knows of a member, which may be itself.
     #[must_use]
     pub fn heard_by(node: &Node, of: NodeId) -> Option<Self> {
@@ -60,7 +60,7 @@ impl Report {
 pub struct Conduct {
     pub incarnation: u32,
     /// Its last report, and since when that has stood.
-    pub report: Option<(Report, u64)>,
+    pub report: Option<(DiskReport, u64)>,
     damaged_since_us: Option<u64>,
     /// Whether it has trusted its disk at any time.
     pub was_sound: bool,
@@ -79,7 +79,7 @@ impl Conduct {
         }
     }
 
-    pub fn note_report(&mut self, now_us: u64, report: Report) {
+    pub fn note_report(&mut self, now_us: u64, report: DiskReport) {
         self.report = Some((report, now_us));
         self.damaged_since_us = report.is_damaged.then(|| self.damaged_since_us.unwrap_or(now_us));
     }
