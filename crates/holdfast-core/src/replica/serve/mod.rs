@@ -69,14 +69,8 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
                 None if is_past_damage => serve_recall_past_damage(step, &place),
                 None => serve_read(step, &place, known, bodies),
             });
-            // A repair's own read starts no further repair, or two damaged homes would keep each other busy.
-            // The damage counts all the same (rule R5), and the next comparison retries its repair.
             if matches!(result, Err(Refusal::Damaged)) {
-                if !to_merge {
-                    repair_own_copy(step, &place);
-                } else if step.buckets().is_home_of(step.me(), &place) {
-                    step.io_mut().follow_ups.damaged_keys.push(place);
-                }
+                note_damaged_read(step, place, to_merge);
             }
             let reply = Message::ReadReply { op, result };
             if is_before_lock {
@@ -141,6 +135,16 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
 /// A spare need not know a bucket's object lock settings, because its copy counts for no quorum.
 fn must_know_lock(step: &ReplicaStep<'_>) -> bool {
     step.layout().role(step.me()) != Some(MemberRole::Spare)
+}
+
+/// A repair's own read starts no further repair, or two damaged homes would keep each other busy. The damage counts all
+/// the same (rule R5), and the next comparison begins its repair.
+fn note_damaged_read(step: &mut ReplicaStep<'_>, place: Place, is_for_repair: bool) {
+    if !is_for_repair {
+        repair_own_copy(step, &place);
+    } else if step.buckets().is_home_of(step.me(), &place) {
+        step.io_mut().follow_ups.damaged_keys.push(place);
+    }
 }
 
 /// Has a home repair a copy that a read has found damaged. Only that home can replace it (rule D2).
