@@ -148,7 +148,7 @@ impl World {
         let Some(node) = self.node_of(from).filter(|_| !self.rules.conduct[from].was_sound) else {
             return;
         };
-        let found = self.rules.conduct[from].check_sent(node.trust(), self.id_of(to), message);
+        let found = self.rules.conduct[from].check_sent(node, self.id_of(to), message);
         if found.is_some() && node.half().is_some() {
             return monitor.decline(Promise::UntrustedAbstains, "half of a machine serves reads");
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_core::layout::MemberRole;
+use holdfast_core::layout::{LayoutStamp, MemberRole};
 use holdfast_core::node::Node;
 use holdfast_core::types::garbage::GcReply;
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
@@ -66,8 +66,9 @@ pub struct Conduct {
     pub was_sound: bool,
     /// The members that have answered its announcement.
     confirmers: BTreeSet<NodeId>,
-    /// The requests that have asked it as a home before it was sound, by sender.
-    asked_as_home: BTreeSet<(NodeId, OpId)>,
+    /// The requests that have asked it as a home before it was sound, by sender and by its layout then. It may be
+    /// no home any more when it answers in a later layout.
+    asked_as_home: BTreeSet<(NodeId, OpId, LayoutStamp)>,
 }
 
 impl Conduct {
@@ -108,14 +109,15 @@ impl Conduct {
             }
             _ => return,
         };
-        self.asked_as_home.extend(is_home.then_some((from, *op)));
+        self.asked_as_home
+            .extend(is_home.then_some((from, *op, node.layout().stamp())));
     }
 
     /// Checks a message of a process that has not been sound yet, outside a half (rule T5).
     #[must_use]
-    pub fn check_sent(&self, trust: Trust, to: NodeId, message: &Message) -> Option<&'static str> {
-        let was_asked = |op: &OpId| self.asked_as_home.contains(&(to, *op));
-        let is_unconfirmed = trust == Trust::Unconfirmed;
+    pub fn check_sent(&self, node: &Node, to: NodeId, message: &Message) -> Option<&'static str> {
+        let was_asked = |op: &OpId| self.asked_as_home.contains(&(to, *op, node.layout().stamp()));
+        let is_unconfirmed = node.trust() == Trust::Unconfirmed;
         let (is_forbidden, what) = match message {
             Message::ReadReply { op, result: Ok(_) }
             | Message::ListReply { op, result: Ok(_) }
