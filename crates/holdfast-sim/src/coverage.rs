@@ -221,8 +221,6 @@ listed_enum! {
         OtherStepsStretched,
         /// A fault was aimed into a stretch, or at a step of a change.
         FaultsAimed,
-        /// A member ended a handover, and still held a chunk that it had to offer (rule L5).
-        OffersJudged,
         /// A dead node started again after it was removed.
         RemovedReturned,
         /// A node found itself outside the layout, and stopped.

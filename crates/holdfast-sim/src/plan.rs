@@ -493,7 +493,7 @@ impl SeedPlan {
     }
 
     /// Whether clients write many chunks.
-    pub(crate) const fn follows_chunks(&self) -> bool {
+    pub(crate) const fn writes_many_chunks(&self) -> bool {
         self.erasure.is_some() || self.witness.is_some()
     }
 

@@ -171,14 +171,42 @@ listed_enum! {
         VotesSynced,
         /// A proposal carries the last round's receipts until a majority of the homes has stored them (rule C8).
         ReceiptsKept,
-        /// A new home copies records, uploads and parts from each of its sources (rule L5).
-        AllSpacesFilled,
         /// A lost disk counts again only after it has copied from half of the homes of each partition (rule S2).
         RefillComplete,
         /// Two members count as caught up only when both have the records that differed before they compared (rule A1).
         CaughtUpEqual,
         /// A proposer of a layout continues the highest proposal that a voter has reported (rule L2).
         ProposalContinued,
+        /// No member takes back its vote for a layout, or reports one that it has not synced (rule L2).
+        LayoutVotesKept,
+        /// A layout is proposed and chosen only after a majority of the right voters has synced its votes (rules L2, W4).
+        VotersAgreed,
+        /// A member serves no request with an older stamp than its own (rules L4, E1).
+        StampsFenced,
+        /// A member takes no records from a message that has expired (rule G2).
+        ExpiredDropped,
+        /// No home commits chunks after their deadline, and no sweep asks about them before (rule D10).
+        DeadlinesKept,
+        /// What a member tells a collector, a former home or a proposer of its rows is synced (rules D9, D10, L5).
+        ClaimsSynced,
+        /// A disk that may have lost data confirms nothing, and does not vote for a layout (rules E6, G1, L2).
+        DoubtfulDisksSilent,
+        /// A member acknowledges or confirms only a piece that is safe on its disk (rules D9, E6, L5).
+        PieceClaimsTrue,
+        /// A member drops a piece only after every home has confirmed its own in that layout (rules E6, L5).
+        DropsConfirmed,
+        /// A survey shows all pieces, and a chunk is short only after all members have answered two (rule E7).
+        SurveysTrue,
+        /// The refill of a disk ends only when it has its pieces again (rules E8, W3).
+        PiecesRefilled,
+        /// A witness stores no piece in the room that it keeps for records (rule W3).
+        WitnessKeepsRoom,
+        /// A record, an upload or a part leaves a disk only after all homes have synced it (rules G3, L5).
+        RowsOutlived,
+        /// No layout relies on a handover that has not ended (rules L5, E9, G4).
+        HandoversAwaited,
+        /// Garbage goes only after the right members have agreed at both ends of a gate (rules D10, G3, X1).
+        HomesAgreed,
         /// A member stores a piece of which it is not the home only with a hint or a row of its worklist (rules E3, E6).
         StraysListed,
     }

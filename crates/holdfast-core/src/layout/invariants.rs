@@ -18,6 +18,10 @@ impl Layout {
                 .all(|codes| codes.holding_codes().iter().all(|code| codes.slots.contains_key(code))),
             "rule E2: every code that holds in some partition has slots"
         );
+        debug_assert!(
+            self.is_moving_chunks() || self.old_serving() == before.old_serving(),
+            "rule G4: a layout that gives chunks other homes says that they are moving"
+        );
         let serving = BTreeSet::from_iter(self.serving().map(|member| member.id));
         for partition in self.partitions() {
             let (old, new) = (self.old_lists().of(partition), self.new_lists().of(partition));

@@ -5,6 +5,7 @@
 //! step, mostly through `steps.rs`, and imports nothing from here.
 
 pub mod chunks;
+pub mod claims;
 pub mod converged;
 pub mod evidence;
 pub mod failures;

@@ -15,6 +15,7 @@ use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::request::{Answer, PutOutcome};
 use holdfast_core::wire::round_message::{RoundReply, RoundRequest};
 
+use crate::checkers::claims::ClaimEvidence;
 use crate::checkers::failures::claims::Budgets;
 use crate::checkers::failures::trust::Conduct;
 use crate::checkers::garbage::gates::Gates;
@@ -69,6 +70,7 @@ pub(crate) struct RuleEvidence {
     pub(crate) budgets: Budgets,
     /// By member.
     pub(crate) conduct: Vec<Conduct>,
+    pub(crate) claims: ClaimEvidence,
 }
 
 impl RuleEvidence {
@@ -90,6 +92,7 @@ impl RuleEvidence {
             choices: Choices::default(),
             budgets: Budgets::default(),
             conduct: vec![Conduct::default(); members],
+            claims: ClaimEvidence::new(members),
         }
     }
 
@@ -251,9 +254,6 @@ impl World {
                 result: Ok(RoundReply::Stored),
             } => monitor.judge(now_us, Promise::VotesSynced, rules.votes.check_stored(of.id, to, *op)),
             Message::Layout { op, ask } => match &**ask {
-                LayoutRequest::Digests(space, _) => {
-                    rules.fills[from].note_question(layout.stamp(), self.ids[to], *space)
-                }
                 LayoutRequest::Prepare(ballot) => rules.choices.note_prepare(from, *op, *ballot),
                 LayoutRequest::Accept(ballot, next) => {
                     monitor.judge(
@@ -264,19 +264,6 @@ impl World {
                 }
                 _ => {}
             },
-            Message::LayoutReply {
-                result: Ok(LayoutReply::Report(report)),
-                ..
-            } if report.is_filled && layout.is_joint() => {
-                let copies = Vec::from_iter(report.copies.iter().map(|n| (*n).into()));
-                for (promise, found) in rules.fills[from].check_new_home(layout, of.id, &copies) {
-                    monitor.judge(
-                        now_us,
-                        promise,
-                        is_current.then_some(found).ok_or(Declined(LAYOUT_CHANGED)),
-                    );
-                }
-            }
             Message::GcRequest { .. } | Message::GcReply { .. } => {
                 self.check_gate_message(monitor, (from, to), &sent.message, is_current)
             }
@@ -331,6 +318,7 @@ impl World {
             }
         }
         self.check_caught_up(monitor, member);
+        self.check_disk_requests(monitor, member);
         self.watch_handover(monitor, member);
         self.check_chunk_operations(monitor, member, layout.stamp());
         self.check_rules_after_step(monitor, member);
@@ -349,6 +337,7 @@ impl World {
         match effect {
             Effect::PutDamagedRowsAside => self.check_rows_aside(monitor, member),
             Effect::Event(ClusterEvent::AutopilotRemoves { .. }) => self.check_automatic_removal(monitor, member),
+            Effect::LayoutChanged(layout) => self.check_layout_synced(monitor, member, layout),
             _ => {}
         }
     }
@@ -363,6 +352,7 @@ impl World {
         self.check_put_message(monitor, from, to, envelope);
         self.check_rules_of_message(monitor, from, to, envelope);
         self.check_evidence(monitor, from, to, &envelope.message);
+        self.check_claims(monitor, from, self.id_of(to), envelope);
         self.check_listing_reply(monitor, from, to, &envelope.message);
     }
 
@@ -377,6 +367,7 @@ impl World {
     ) {
         self.note_store_answer(monitor, token, answer);
         self.check_sloppy_answer(monitor, member, token, answer);
+        self.check_upload_answer(monitor, token, answer);
         let is_garbage = in_flight.is_some_and(|asked| self.check_chunk_answer(monitor, &asked, answer));
         if let Some(asked) = in_flight.filter(|_| !is_garbage) {
             self.check_service(monitor, &asked, answer);

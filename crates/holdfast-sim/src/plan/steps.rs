@@ -60,7 +60,7 @@ impl SeedPlan {
             Step::Vote | Step::LayoutNews => 3 * u64::from(moves || self.erasure.is_some()),
             Step::Fill => 4 * u64::from(moves),
             Step::Handover => 8 * u64::from(moves),
-            Step::Rebuild => 5 * u64::from(self.follows_chunks()),
+            Step::Rebuild => 5 * u64::from(self.writes_many_chunks()),
             Step::Refill => 5 * u64::from(self.forgets() && self.factors.disks_lost_at_once() > 0),
             Step::Ballot | Step::Commit => 3 * u64::from(has_rounds),
             Step::Collection => 5 * u64::from(self.forgets()),

@@ -89,7 +89,7 @@ impl RacingClients {
             phase: Phase::Preparing,
             beat_us: slowness * rng.spread(300_000, 1_500_000),
             bucket_share,
-            chunk_share: if plan.follows_chunks() { 250 } else { 50 },
+            chunk_share: if plan.writes_many_chunks() { 250 } else { 50 },
             keys: KeyRaces::new(&mut rng, plan.n_min()),
             buckets: BucketRaces::new(plan.members, plan.n_min()),
             counts: BTreeMap::new(),

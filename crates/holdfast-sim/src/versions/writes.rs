@@ -51,7 +51,7 @@ pub(super) fn draw(rng: &mut Rng, bucket: &KnownBucket, world: &World, has_uploa
     }
     let weights = if bucket.is_doomed {
         [4, 6, 2, 6, 80, 2, 0]
-    } else if world.follows_chunks() {
+    } else if world.writes_many_chunks() {
         [18, 18, 9, 11, 26, 16, 2]
     } else {
         [36, 5, 4, 11, 26, 16, 2]
@@ -81,7 +81,7 @@ pub(super) fn draw(rng: &mut Rng, bucket: &KnownBucket, world: &World, has_uploa
             call.id = Some(seen.request);
             call
         }
-        (4, ..) if world.follows_chunks() => draft.chunked(rng, world.plain_commit_ms()),
+        (4, ..) if world.writes_many_chunks() => draft.chunked(rng, world.plain_commit_ms()),
         _ => draft.small(rng),
     }
 }

@@ -59,7 +59,7 @@ impl Chunks {
             body: bytes_of(self.part.id.0, index, length),
         };
         let mut ask = PlannedRequest::read(cx, Request::WriteChunk(write));
-        if cx.world.follows_chunks() && cx.rng.per_mille(500) {
+        if cx.world.writes_many_chunks() && cx.rng.per_mille(500) {
             ask.deadline_ms = PATIENT_DEADLINE_MS;
         }
         Some(ask)

@@ -47,8 +47,8 @@ impl World {
 
     /// Whether clients write many chunks.
     #[must_use]
-    pub const fn follows_chunks(&self) -> bool {
-        self.plan.follows_chunks()
+    pub const fn writes_many_chunks(&self) -> bool {
+        self.plan.writes_many_chunks()
     }
 
     #[must_use]
@@ -200,7 +200,7 @@ impl World {
     /// Counts what a node has done with pieces since its last step.
     pub(crate) fn count_piece_work(&mut self, monitor: &mut Monitor, member: usize) {
         let of = &mut self.members[member];
-        let (Process::Up(node), true) = (&of.process, self.plan.follows_chunks()) else {
+        let (Process::Up(node), true) = (&of.process, self.plan.writes_many_chunks()) else {
             return;
         };
         let stats = node.piece_stats();

@@ -19,6 +19,7 @@ use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::format::rows::{decode_manifest, decode_part};
 use holdfast_store::MemoryStore;
 
+use super::disk_history::{DiskHistory, PieceOperation};
 use super::findings::{Findings, Item};
 use super::read_watch::ReadWatch;
 use super::worklists::WorklistLog;
@@ -71,6 +72,7 @@ pub struct RecordingDisk {
     /// The keys of all hints for chunks that it has had.
     hinted: BTreeSet<Vec<u8>>,
     pub(crate) worklists: WorklistLog,
+    pub(crate) history: DiskHistory,
 }
 
 impl RecordingDisk {
@@ -267,6 +269,7 @@ impl Storage for RecordingDisk {
                 }
                 self.new_votes.extend(vote);
             }
+            self.history.note_row(&self.store, *space, key, value.as_ref());
             self.worklists.note_row(&self.store, *space, key, value.as_deref());
             if *space == Space::ChunkHints {
                 self.hinted.insert(key.clone());
@@ -327,6 +330,8 @@ impl Storage for RecordingDisk {
             bytes: body.clone(),
         };
         self.worklists.note_write(token, &header);
+        self.history
+            .begin(token, PieceOperation::Write(header.piece_id(Piece::Copy)));
         self.new_pieces.push((header.id, copy));
         self.store.write_chunk(token, header, body);
     }
@@ -334,6 +339,8 @@ impl Storage for RecordingDisk {
     fn write_piece(&mut self, token: ChunkToken, header: ChunkHeader, body: PieceBody) {
         self.chunk_operations.push(token);
         self.worklists.note_write(token, &header);
+        self.history
+            .begin(token, PieceOperation::Write(header.piece_id(body.piece)));
         self.new_pieces.push((header.id, body.clone()));
         self.store.write_piece(token, header, body);
     }
@@ -341,12 +348,20 @@ impl Storage for RecordingDisk {
     fn read_piece(&mut self, token: ChunkToken, range: PieceRange) {
         self.chunk_operations.push(token);
         self.pending_reads.insert(token, range.id.chunk);
+        self.history.begin(token, PieceOperation::Read(range));
         self.store.read_piece(token, range);
     }
 
     fn read_chunk(&mut self, token: ChunkToken, partition: Partition, id: ChunkId, from: u32, length: u32) {
         self.chunk_operations.push(token);
         self.pending_reads.insert(token, id);
+        let range = PieceRange {
+            id: PieceId::of_copy(partition, id),
+            from,
+            length,
+            with_checksums: false,
+        };
+        self.history.begin(token, PieceOperation::Read(range));
         self.store.read_chunk(token, partition, id, from, length);
     }
 
@@ -354,6 +369,10 @@ impl Storage for RecordingDisk {
         self.begin_removal(token, &chunks);
         self.worklists.note_removal(&chunks);
         self.removals.push(chunks.clone());
+        self.history.begin(
+            token,
+            PieceOperation::Collect(chunks.iter().map(|(_, id)| *id).collect()),
+        );
         self.store.remove_chunks(token, chunks);
     }
 
@@ -365,6 +384,7 @@ impl Storage for RecordingDisk {
     fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>) {
         let chunks: Vec<_> = pieces.iter().map(|id| (id.partition, id.chunk)).collect();
         self.begin_removal(token, &chunks);
+        self.history.begin(token, PieceOperation::Drop(pieces.clone()));
         self.store.remove_pieces(token, pieces);
     }
 

@@ -200,7 +200,6 @@ impl World {
         note_sent(monitor, from, &envelope);
         self.note_full_witness(monitor, from, &envelope.message);
         self.watch_comparisons(monitor, from, to, &envelope.message);
-        self.note_offers(from, to, &envelope.message);
         self.refuse_range(monitor, to, &mut envelope.message);
         self.feign_hints(monitor, from, &mut envelope.message);
         self.check_sent(monitor, from, to, &envelope);

@@ -80,6 +80,8 @@ impl World {
         };
         of.incarnation += 1;
         self.rules.note_start(self.now_us, member);
+        self.note_start_for_claims(member);
+        let of = &mut self.members[member];
         of.disk.store.set_block_bytes(config.block_bytes);
         match Node::start(config, &mut of.disk) {
             Ok((node, until)) => {

@@ -110,6 +110,7 @@ impl World {
         {
             self.contacts[member][peer].connected_us = self.now_us;
         }
+        self.note_input_for_claims(member, &input);
         let of = &mut self.members[member];
         let now = of.clock.read(self.now_us);
         let (mut effects, is_loaded) = (Vec::new(), matches!(input, Input::Loaded(..)));

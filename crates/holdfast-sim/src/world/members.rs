@@ -46,6 +46,7 @@ impl World {
             format!("n{member} has {}", crate::trace_text::layout(layout))
         });
         self.check_adoption(monitor, member, layout);
+        self.note_fill_source(member, layout);
         let of = &mut self.members[member];
         of.adopted_us = self.now_us;
         if let Some(before) = of.layout.replace(layout.clone())
@@ -77,6 +78,7 @@ impl World {
             }
         }
         self.update_expendable_hosts();
+        self.check_layout_step(monitor, &before);
         self.check_successor(monitor, &before);
         self.check_departures(monitor, &before);
         if self.healed {

@@ -14,6 +14,7 @@ mod codes;
 mod damaged_files;
 mod dead_disks;
 pub(crate) mod disk;
+pub(crate) mod disk_history;
 mod effects;
 mod event;
 pub(crate) mod failing_disk;
@@ -504,6 +505,7 @@ impl World {
         self.note_chunk_request(monitor, token, &request);
         self.note_sloppy_request(token, &request);
         self.note_store_request(monitor, token, &request.what);
+        self.note_upload_request(token, &request);
         if self.is_gateway(member) {
             self.rules.puts[self.members.len()].note_request(&request);
             self.feed_gateway(monitor, GatewayInput::Client(token, request));

@@ -44,7 +44,17 @@ pub(crate) fn partition_of_row(key: &[u8]) -> Partition {
     Partition(key.first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes)))
 }
 
-fn chunk_of_row(key: &[u8]) -> Option<Chunk> {
+/// The key of a chunk's hint, and of its row in the worklist of strays.
+pub(crate) fn row_of_chunk((partition, id): Chunk) -> Vec<u8> {
+    [
+        &partition.0.to_be_bytes()[..],
+        &id.part.0.to_be_bytes(),
+        &id.index.to_be_bytes(),
+    ]
+    .concat()
+}
+
+pub(crate) fn chunk_of_row(key: &[u8]) -> Option<Chunk> {
     let (rest, index) = key.split_last_chunk()?;
     let (part, index) = (
         PartId(u128::from_be_bytes(*rest.last_chunk()?)),

@@ -121,6 +121,15 @@ impl MemoryStore {
         WriteSeq(self.synced)
     }
 
+    /// The value that a row would have after a crash, even if it is damaged.
+    #[must_use]
+    pub fn synced_row(&self, space: Space, key: &[u8]) -> Option<&Bytes> {
+        let mut changes = self.undo.iter().flat_map(|undo| &undo.replaced);
+        let first = changes.find(|(of, changed, _)| *of == space && changed == key);
+        let row = first.map_or_else(|| self.space(space).get(key), |(_, _, old)| old.as_ref());
+        row.map(|row| &row.value)
+    }
+
     /// The number of batches that a crash could lose.
     #[must_use]
     pub fn unsynced_count(&self) -> usize {

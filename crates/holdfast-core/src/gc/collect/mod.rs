@@ -309,6 +309,11 @@ impl CollectOp {
     }
 
     fn remove_more(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
+        invariant!(
+            step,
+            self.has_left_gate && (!step.layout().is_joint() || self.gate.partitions().is_empty()),
+            "rules G1, L5: garbage goes only after the gate, which lets only replaced bodies pass in a joint layout"
+        );
         if self.batch.has_unremoved() {
             self.batch.ask_to_remove(step, &mut self.requests);
             return self.ask(step, Stage::Remove);

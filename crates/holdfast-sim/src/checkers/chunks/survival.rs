@@ -157,7 +157,12 @@ impl World {
         }
         let layouts = || monitor.layouts.since(chunk.since);
         let losses = layouts().map(|layout| pieces::losses_when_written(chunk, layout)).min();
-        let (losses, held) = (losses.unwrap_or(0), self.counted_pieces(chunk));
+        let (losses, mut held) = (losses.unwrap_or(0), self.counted_pieces(chunk));
+        // After a power cut, nobody would know of a stray whose row was not synced.
+        held.retain(|(machine, piece)| {
+            let is_home = |layout| chunk.placement(layout).piece_of(self.ids[*machine]) == Some(*piece);
+            !self.is_listed_unsynced(*machine, (chunk.partition, id)) || layouts().any(is_home)
+        });
         let code_in = |layout: &Layout| chunk.placement(layout).code();
         let has_same_members = |of: &Layout| !of.is_joint() && of.serving().eq(self.layout.serving());
         let is_placement_known = !self.plan.changes_members()

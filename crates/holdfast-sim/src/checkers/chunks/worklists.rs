@@ -11,6 +11,7 @@ use holdfast_core::types::storage::Space;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::trace_text;
+use crate::truth::chunks::ChunkTruth;
 use crate::truth::n_of_any;
 use crate::world::worklists::Chunk;
 use crate::world::{Process, World};
@@ -25,20 +26,46 @@ impl World {
             // The end of a process takes its pending writes along.
             log.pending.clear();
         }
-        for (_, id) in std::mem::take(&mut log.delisted) {
-            let found = log.awaited_write(Space::Strays, id).map(|_| {
+        let (delisted, changed_hints) = (
+            std::mem::take(&mut log.delisted),
+            std::mem::take(&mut log.changed_hints),
+        );
+        for (_, id) in delisted {
+            let is_being_written = self.members[member]
+                .disk
+                .worklists
+                .awaited_write(Space::Strays, id)
+                .is_some();
+            let is_needed = monitor
+                .chunks
+                .by_id
+                .get(&id)
+                .is_some_and(|chunk| self.holds_needed_stray(member, chunk));
+            let found = (is_being_written || is_needed).then(|| {
                 let chunk = trace_text::chunk(id);
-                format!("n{member} removes {chunk} from its worklist while the stray is being written")
+                format!("n{member} removes {chunk} from its worklist while it holds or writes a stray")
             });
             monitor.report(self.now_us, Promise::StraysListed, found);
         }
-        for (chunk, struck) in std::mem::take(&mut log.changed_hints) {
+        for (chunk, struck) in changed_hints {
             self.rules.gates.note_hint(self.now_us, member, chunk.0);
             let found = struck
                 .iter()
                 .find_map(|home| self.check_struck_off(member, chunk, *home));
             monitor.report(self.now_us, Promise::HintsKept, found);
         }
+    }
+
+    /// Whether a member holds a stray of a chunk that is neither garbage nor short.
+    fn holds_needed_stray(&self, member: usize, chunk: &ChunkTruth) -> bool {
+        let of = &self.members[member];
+        let (Some(node), Some(stored)) = (self.node_of(member), of.disk.stored((chunk.partition, chunk.id))) else {
+            return false;
+        };
+        let own = chunk.placement(node.layout()).piece_of(of.id);
+        of.disk.stamp == of.layout.as_ref().map(|layout| layout.stamp())
+            && stored.pieces.iter().any(|stored| Some(stored.piece) != own)
+            && self.can_be_rebuilt(chunk)
     }
 
     /// A stand-in that has a sound copy, or is writing one, owes it to a present home until that has stored the chunk.

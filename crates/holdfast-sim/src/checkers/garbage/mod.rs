@@ -1,5 +1,6 @@
 //! The checkers of garbage collection.
 
+pub mod agreements;
 pub mod forgotten;
 pub mod gates;
 pub mod names;

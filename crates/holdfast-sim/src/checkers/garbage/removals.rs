@@ -15,7 +15,7 @@ use crate::world::{SimulatedMachine, World};
 impl World {
     /// Checks the chunk operations that a node has begun in a step under this stamp.
     pub(crate) fn check_chunk_operations(&mut self, monitor: &mut Monitor, member: usize, stamp: LayoutStamp) {
-        for mut chunks in self.members[member].disk.take_removals() {
+        for chunks in self.members[member].disk.take_removals() {
             // A collector without other members sends no request that would show its chunks to be garbage.
             let is_alone = (self.node_of(member)).is_some_and(|node| node.layout().members().len() == 1);
             for (_, id) in chunks.iter().filter(|_| is_alone) {
@@ -24,7 +24,6 @@ impl World {
             }
             // The core has checked each removal before, and a refusal comes as a notice.
             monitor.kept(Promise::NoDeletionRefused);
-            chunks.retain(|chunk| !self.is_handed_over(member, *chunk));
             self.check_removal(monitor, chunks);
         }
         self.members[member].disk.stamp = Some(stamp);

@@ -2,5 +2,9 @@
 
 pub mod choices;
 pub mod epochs;
+pub mod fences;
 pub mod fills;
 pub mod handovers;
+pub mod moved_rows;
+pub mod successors;
+pub mod votes;

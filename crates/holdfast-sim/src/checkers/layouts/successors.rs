@@ -1,0 +1,312 @@
+//! *Each layout follows its predecessor only after the fills and handovers that it relies on* (rules L3, L5, E9, G1, G4).
+//!
+//! Comparisons soon make up for a fill that ended early, and a handover takes only milliseconds. So the world compares a
+//! new home's synced rows with those that the old homes had when they adopted the joint layout, and each new layout with the
+//! handovers that have ended. A set of homes that shrinks is judged like one that grows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use holdfast_core::layout::{Layout, LayoutStamp, MemberRole};
+use holdfast_core::types::bucket::Copies;
+use holdfast_core::types::ids::{BucketId, NodeId, Partition};
+use holdfast_core::types::place::Place;
+use holdfast_core::types::quorum::majority;
+use holdfast_core::types::storage::Space;
+use holdfast_core::wire::layout_message::{LayoutReply, LayoutReport};
+use holdfast_core::wire::message::{Envelope, Message, OpId};
+use holdfast_core::wire::round_message::RoundReply;
+
+use crate::checkers::layouts::fences::{Request, stamp_of};
+use crate::checkers::layouts::moved_rows::has_had;
+use crate::monitor::Monitor;
+use crate::promise::Promise;
+use crate::world::World;
+
+/// The spaces that a new home copies from the old homes.
+const FILLED_SPACES: [Space; 4] = [Space::Rows, Space::Uploads, Space::Parts, Space::Registers];
+
+/// What new homes must copy, and from whom they have.
+#[derive(Debug, Default)]
+pub struct FillSources {
+    /// The rows that each member had synced when it adopted the newest joint layout.
+    rows: BTreeMap<(LayoutStamp, NodeId), Vec<(Space, Vec<u8>, Bytes)>>,
+    /// The sources whose last page has reached each member, by layout.
+    copied: BTreeSet<(LayoutStamp, usize, NodeId)>,
+    /// The reports of being filled that have been judged, each with the values of N that it names.
+    judged: BTreeSet<(LayoutStamp, usize, Vec<u8>)>,
+}
+
+impl FillSources {
+    pub(crate) fn note_arrival(&mut self, member: usize, source: NodeId, envelope: &Envelope) {
+        if matches!(&envelope.message, Message::RoundReply { result: Ok(RoundReply::Page(page)), .. } if page.next.is_none())
+        {
+            self.copied.insert((stamp_of(&envelope.header), member, source));
+        }
+    }
+}
+
+/// The partition and the bucket with which a row's key begins.
+fn shard_of(key: &[u8]) -> Option<(Partition, BucketId)> {
+    let (partition, rest) = key.split_first_chunk()?;
+    Some((
+        Partition(u16::from_be_bytes(*partition)),
+        BucketId(u64::from_be_bytes(*rest.first_chunk()?)),
+    ))
+}
+
+impl World {
+    /// Notes what a member holds as it adopts a layout, or starts with it.
+    pub(crate) fn note_fill_source(&mut self, member: usize, layout: &Layout) {
+        let (of, sources) = (&self.members[member], &mut self.rules.claims.fills.rows);
+        if layout.is_joint() && layout.stamp() >= self.layout.stamp() {
+            sources.retain(|(stamp, _), _| *stamp == layout.stamp());
+            let rows = FILLED_SPACES.into_iter().flat_map(|space| {
+                let synced = move |(key, _): (&[u8], _)| {
+                    Some((space, key.to_vec(), of.disk.store.synced_row(space, key)?.clone()))
+                };
+                of.disk.store.rows(space).filter_map(synced)
+            });
+            sources.entry((layout.stamp(), of.id)).or_insert_with(|| rows.collect());
+        }
+    }
+
+    /// Checks a member's vote for a layout, or its report of progress.
+    pub(crate) fn check_layout_claim(
+        &mut self,
+        monitor: &mut Monitor,
+        member: usize,
+        request: &Request,
+        sent: &Envelope,
+    ) {
+        let Message::LayoutReply { op, result: Ok(reply) } = &sent.message else {
+            return;
+        };
+        match reply {
+            LayoutReply::Vote(vote) => self.check_reported_vote(monitor, member, stamp_of(&sent.header), vote),
+            LayoutReply::Report(report) => {
+                // The requests that only convey a stamp all have the same id.
+                if report.has_handed_over && *op != OpId::default() && request.stamps == [stamp_of(&sent.header)] {
+                    let found = (!request.unconfirmable.is_empty() && self.holds_hints(member))
+                        .then(|| format!("n{member} reports its handover, but holds hints"));
+                    monitor.report(self.now_us, Promise::HandoversAwaited, found);
+                }
+                self.check_report(monitor, member, stamp_of(&sent.header), report);
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether a member's disk holds hints, and has had no damage that could hide them.
+    pub(crate) fn holds_hints(&self, member: usize) -> bool {
+        let disk = &self.members[member].disk;
+        let has_rows = |space| disk.store.rows(space).next().is_some();
+        (has_rows(Space::Hints) || has_rows(Space::ChunkHints))
+            && disk.rotted.is_empty()
+            && !disk.store.has_damaged_table
+    }
+
+    fn check_report(&mut self, monitor: &mut Monitor, member: usize, stamp: LayoutStamp, report: &LayoutReport) {
+        if report.has_handed_over && stamp != LayoutStamp::FOUNDING {
+            let found = (!self.rules.claims.handed_over.contains(&(stamp, self.ids[member])))
+                .then(|| format!("n{member} reports a handover that has not ended"));
+            monitor.report(self.now_us, Promise::HandoversAwaited, found);
+        }
+        let is_due = report.is_filled && self.layout.is_joint() && self.layout.stamp() == stamp;
+        if is_due
+            && self
+                .rules
+                .claims
+                .fills
+                .judged
+                .insert((stamp, member, report.copies.clone()))
+        {
+            let layout = &self.layout;
+            let mut buckets = self.buckets_to_fill(stamp);
+            buckets.retain(|_, copies| report.copies.contains(&copies.n));
+            let mut sets = buckets
+                .iter()
+                .flat_map(|bucket| layout.partitions().map(move |partition| (partition, bucket)));
+            let found = sets.find_map(|(partition, (bucket, copies))| {
+                let (old, new) = (
+                    Vec::from_iter(layout.old_homes(partition, *copies)),
+                    layout.new_homes(partition, *copies),
+                );
+                let must_fill =
+                    new.contains(&self.ids[member]) && (!old.contains(&self.ids[member]) || new.len() < old.len());
+                must_fill.then(|| self.find_unfilled(member, stamp, (partition, *bucket), &old))?
+            });
+            monitor.report(
+                self.now_us,
+                Promise::FilledFirst,
+                found.map(|why| format!("a report says filled, but {why}")),
+            );
+        }
+    }
+
+    /// The buckets that had rows before a joint layout, and that all running members know alike.
+    fn buckets_to_fill(&self, stamp: LayoutStamp) -> BTreeMap<BucketId, Copies> {
+        let rows = self
+            .rules
+            .claims
+            .fills
+            .rows
+            .iter()
+            .filter(|((of, _), _)| *of == stamp)
+            .flat_map(|(_, rows)| rows);
+        let buckets = BTreeSet::from_iter(rows.filter_map(|(_, key, _)| Some(shard_of(key)?.1)));
+        let copies_of = |bucket: BucketId| {
+            let running = (0..self.members.len()).filter(|member| self.node_of(*member).is_some());
+            let mut known = running.map(|member| self.live_bucket(member, bucket).map(|settings| settings.copies()));
+            let first = known.next()??;
+            known.all(|other| other == Some(first)).then_some((bucket, first))
+        };
+        buckets.into_iter().filter_map(copies_of).collect()
+    }
+
+    /// Checks that a member has copied a bucket's partition from half of the old homes, which include one of every majority.
+    fn find_unfilled(
+        &self,
+        member: usize,
+        stamp: LayoutStamp,
+        shard: (Partition, BucketId),
+        old: &[NodeId],
+    ) -> Option<String> {
+        let (of, fills, mut gaps) = (&self.members[member], &self.rules.claims.fills, Vec::new());
+        for source in old.iter().filter(|source| **source != of.id) {
+            let Some(rows) = fills
+                .rows
+                .get(&(stamp, *source))
+                .filter(|_| fills.copied.contains(&(stamp, member, *source)))
+            else {
+                gaps.push(format!("the last page of {source}"));
+                continue;
+            };
+            let has_lost_rows =
+                of.is_disk_lost || self.number_of(*source).is_none_or(|at| self.members[at].is_disk_lost);
+            let from = |space| rows.partition_point(|(of, key, _)| (*of, shard_of(key)) < (space, Some(shard)));
+            let of_shard = |space| {
+                rows[from(space)..]
+                    .iter()
+                    .take_while(move |(of, key, _)| (*of, shard_of(key)) == (space, Some(shard)))
+            };
+            let missing = FILLED_SPACES
+                .into_iter()
+                .flat_map(of_shard)
+                .filter(|(space, key, row)| !has_had(&of.disk, *space, key, row));
+            let mut missing = missing.filter_map(|(space, key, _)| Some((space, Place::parse(key)?.0)));
+            let gap = missing.find(|(_, place)| !has_lost_rows && !self.has_rotted_anywhere(place));
+            gaps.extend(gap.map(|(space, place)| format!("a row of {space:?} of {:?} that {source} had", place.key)));
+        }
+        (old.len() - gaps.len() < old.len().div_ceil(2))
+            .then(|| format!("n{member} lacks in {:?}: {}", shard.0, gaps.join(", ")))
+    }
+
+    /// Checks the newest layout against its predecessor.
+    pub(crate) fn check_layout_step(&self, monitor: &mut Monitor, before: &Layout) {
+        self.check_acceptances(monitor, before, &self.layout);
+        if self.layout.era() != before.era() {
+            return monitor.decline(Promise::HandoversAwaited, "an operator has forced the layout");
+        }
+        let found = self
+            .find_unfinished_handover(before)
+            .map(|why| format!("epoch {} {why}", self.layout.epoch()));
+        monitor.report(self.now_us, Promise::HandoversAwaited, found);
+        if before.is_joint() && !self.layout.is_joint() {
+            let found = self
+                .find_unfilled_homes(before)
+                .map(|why| format!("epoch {} is settled, but {why}", self.layout.epoch()));
+            monitor.report(self.now_us, Promise::FilledFirst, found);
+        }
+    }
+
+    /// Every joining home must be filled in the joint layout itself, and a majority of a set that shrinks.
+    fn find_unfilled_homes(&self, joint: &Layout) -> Option<String> {
+        let buckets = self.buckets_to_fill(joint.stamp());
+        let mut sets = buckets
+            .iter()
+            .flat_map(|bucket| joint.partitions().map(move |partition| (partition, bucket)));
+        sets.find_map(|(partition, (bucket, copies))| {
+            let (old, new) = (
+                Vec::from_iter(joint.old_homes(partition, *copies)),
+                self.layout.new_homes(partition, *copies),
+            );
+            let gap_of =
+                |home: &NodeId| self.find_unfilled(self.number_of(*home)?, joint.stamp(), (partition, *bucket), &old);
+            // A cancelled change returns to the old homes, and a giving up keeps those that are left.
+            let mut joining = new.iter().filter(|home| !old.contains(home));
+            let staying = new.iter().filter(|_| new.len() < old.len());
+            joining
+                .find_map(gap_of)
+                .or_else(|| staying.filter_map(gap_of).nth(new.len() - majority(new.len())))
+        })
+    }
+
+    fn find_unfinished_handover(&self, before: &Layout) -> Option<String> {
+        let layout = &self.layout;
+        let is_unfinished = |node: &NodeId| {
+            before.stamp() != LayoutStamp::FOUNDING && !self.rules.claims.handed_over.contains(&(before.stamp(), *node))
+        };
+        let was_to_be_removed = |node: &NodeId| {
+            self.number_of(*node)
+                .is_some_and(|at| self.members[at].removal_based_on.is_some())
+        };
+        let leaving = before.with_role(MemberRole::Leaving);
+        let mut left = leaving
+            .iter()
+            .filter(|node| layout.role(**node).is_none() && !was_to_be_removed(node));
+        if let Some(node) = left.find(|node| is_unfinished(node)) {
+            return Some(format!("lets {node} leave before its handover has ended"));
+        }
+        let first_homes = |of: &Layout, at| Vec::from_iter(of.old_homes(at, u8::MAX - 1));
+        let has_moved = || {
+            !before.gives_up()
+                && layout
+                    .partitions()
+                    .any(|at| first_homes(layout, at) != first_homes(before, at))
+        };
+        let is_settled = before.is_joint() && !layout.is_joint() && has_moved();
+        if is_settled && !layout.is_moving_chunks() {
+            return Some("changes the homes, but does not say that chunks are moving".into());
+        }
+        let ends_step = |at| before.is_converting_in(at) && !layout.is_converting_in(at);
+        let (what, awaited): (_, Vec<NodeId>) = if is_settled && before.sends_chunks_first() {
+            ("promises more copies", before.old_members().collect())
+        } else if before.is_moving_chunks() && !layout.is_moving_chunks() || before.partitions().any(ends_step) {
+            let holders = before.serving().map(|member| member.id).chain(leaving);
+            ("says that chunks have moved", holders.collect())
+        } else {
+            return None;
+        };
+        let node = awaited.into_iter().find(is_unfinished)?;
+        Some(format!("{what} before the handover of {node} has ended"))
+    }
+
+    /// A row of a live bucket in one of these partitions, of which a member is no home.
+    pub(crate) fn former_row(&self, member: usize, is_asked: impl Fn(Partition) -> bool) -> Option<(Space, Place)> {
+        let (of, layout) = (&self.members[member], self.node_of(member)?.layout());
+        let mut last = None;
+        let rows = [Space::Rows, Space::Uploads, Space::Parts].into_iter();
+        let mut rows = rows.flat_map(|space| of.disk.store.rows(space).map(move |(key, _)| (space, key)));
+        rows.find_map(|(space, key)| {
+            let (partition, bucket) =
+                shard_of(key).filter(|shard| last.replace(*shard) != Some(*shard) && is_asked(shard.0))?;
+            let is_home = layout.is_home(of.id, partition, self.live_bucket(member, bucket)?.copies());
+            let (place, _) = Place::parse(key).filter(|(place, _)| !is_home && !of.disk.has_rotted(place))?;
+            Some((space, place))
+        })
+    }
+
+    /// Checks a member that has just ended its handover.
+    pub(crate) fn check_no_former_rows(&self, monitor: &mut Monitor, member: usize) {
+        if self.node_of(member).is_some_and(|node| !node.layout().is_joint()) {
+            let found = (self.former_row(member, |_| true)).map(|(space, place)| {
+                format!(
+                    "n{member} ends its handover, but keeps a row of {space:?} of {:?}",
+                    place.key
+                )
+            });
+            monitor.report(self.now_us, Promise::HandedOver, found);
+        }
+    }
+}
