@@ -31,7 +31,10 @@ impl Questions {
     }
 
     pub fn check_answer(&self, question: (usize, usize, OpId), disk: &MemoryStore, named: &[PartId]) -> Judgement {
-        let before = self.0.get(&question).ok_or(Declined("the question was not seen"))?;
+        let before = self
+            .0
+            .get(&question)
+            .ok_or(Declined("the question was only for committed parts"))?;
         let omitted = before
             .iter()
             .map(|(part, ..)| *part)

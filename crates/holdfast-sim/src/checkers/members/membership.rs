@@ -119,6 +119,10 @@ impl World {
     /// A member has just begun to see a node as down.
     pub(crate) fn check_seen_down(&self, monitor: &mut Monitor, member: usize, node: NodeId) {
         if let Some(of) = self.ids.iter().position(|id| *id == node) {
+            // A failed disk must make its member count as down, and not as stopped.
+            if self.members[of].failed_run.is_some() && self.members[of].is_down() {
+                monitor.kept(Promise::FailedDiskReplaced);
+            }
             let found = check_verdict(self.now_us, &self.pair(member, of));
             monitor.report(self.now_us, Promise::HealthySeenUp, found);
         }

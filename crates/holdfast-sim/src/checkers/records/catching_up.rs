@@ -20,7 +20,7 @@ use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::observation::RowChange;
 use crate::promise::Promise;
-use crate::world::{Process, World};
+use crate::world::World;
 
 /// What the comparisons of a member with a peer are for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -28,6 +28,9 @@ enum Goal {
     CatchUp,
     Refill,
 }
+
+/// A member, its goal, and its peer.
+type Comparison = (usize, Goal, usize);
 
 /// A sibling or an upload that the member `holder` has, and that `lacker` has not seen.
 #[derive(Debug)]
@@ -42,8 +45,8 @@ struct Difference {
 
 #[derive(Default)]
 pub(crate) struct Differences {
-    /// By member, goal and peer: what differed before their first comparison, and in which layout.
-    open: BTreeMap<(usize, Goal, usize), (LayoutStamp, Vec<Difference>)>,
+    /// What differed before the first comparison of each kind, and in which layout.
+    open: BTreeMap<Comparison, (LayoutStamp, Vec<Difference>)>,
 }
 
 impl Differences {
@@ -68,42 +71,7 @@ impl World {
         decode_row(row).ok().map(|(_, record)| record)
     }
 
-    /// Whether a difference exists now, in a row that the two members compare. A refilling member may lack the bucket.
-    fn differs(&self, (member, goal, peer): (usize, Goal, usize), row: &Difference) -> bool {
-        let is_unseen = row.dot.map_or_else(
-            || {
-                let has = |of: usize| self.members[of].disk.store.get(row.space, &row.key) != Ok(None);
-                has(row.holder) && !has(row.lacker)
-            },
-            |dot| {
-                (self.record_on(row.holder, &row.key)).is_some_and(|record| record.find(dot).is_some())
-                    && (self.record_on(row.lacker, &row.key)).is_none_or(|record| !record.context().covers(dot))
-            },
-        );
-        let is_shared = || {
-            let (place, _) = Place::parse(&row.key)?;
-            let copies_at = |of| {
-                Some(
-                    self.node_of(of)?
-                        .registry()
-                        .bucket_by_id(place.bucket)?
-                        .settings
-                        .copies(),
-                )
-            };
-            let copies = copies_at(peer).filter(|copies| goal == Goal::Refill || copies_at(member) == Some(*copies))?;
-            let homes = self.node_of(member)?.layout().old_homes(place.partition, copies);
-            Some(
-                homes
-                    .filter(|home| [self.ids[member], self.ids[peer]].contains(home))
-                    .count()
-                    == 2,
-            )
-        };
-        is_unseen && is_shared() == Some(true)
-    }
-
-    fn note_differences(&mut self, pair: (usize, Goal, usize), stamp: LayoutStamp) {
+    fn note_differences(&mut self, pair: Comparison, stamp: LayoutStamp) {
         let ((member, goal, peer), known) = (pair, &self.rules.differences);
         // A refill begins anew in each layout, but a comparison that has ended still counts for catching up.
         if (known.open.get(&pair)).is_some_and(|(of, _)| *of == stamp || goal == Goal::CatchUp) {
@@ -111,34 +79,34 @@ impl World {
         }
         let mut rows = Vec::new();
         if self.is_intact(member) && self.is_intact(peer) {
-            rows = self.unequal_rows(peer, member, Space::Rows);
+            rows = self.unequal_rows(pair, peer, member, Space::Rows);
             rows.extend(match goal {
-                Goal::CatchUp => self.unequal_rows(member, peer, Space::Rows),
-                Goal::Refill => self.unequal_rows(peer, member, Space::Uploads),
+                Goal::CatchUp => self.unequal_rows(pair, member, peer, Space::Rows),
+                Goal::Refill => self.unequal_rows(pair, peer, member, Space::Uploads),
             });
-            rows.retain(|row| self.differs(pair, row));
         }
         self.rules.differences.open.insert(pair, (stamp, rows));
     }
 
-    fn check_differences(&self, monitor: &mut Monitor, pair: (usize, Goal, usize), promise: Promise) {
+    fn check_differences(&self, monitor: &mut Monitor, pair: Comparison, promise: Promise) {
         let ((member, _, peer), open) = (pair, self.rules.differences.open.get(&pair));
         let stamp = self.node_of(member).map(|node| node.layout().stamp());
-        let rows = match open {
-            Some((of, _)) if Some(*of) != stamp => {
-                return monitor.decline(promise, "the layout has changed since the first comparison");
-            }
-            Some(_) if !self.is_intact(member) || !self.is_intact(peer) => {
-                return monitor.decline(promise, "a disk has had damage");
-            }
-            Some((_, rows)) if !rows.is_empty() => rows,
-            _ => return,
-        };
+        let Some((of, rows)) = open else { return };
+        if !self.is_intact(member) || !self.is_intact(peer) {
+            return monitor.decline(promise, "a disk has had damage");
+        } else if rows.is_empty() {
+            return;
+        } else if Some(*of) != stamp {
+            return monitor.decline(promise, "the layout has changed since the first comparison");
+        }
         monitor.coverage.note(Situation::DifferencesJudged);
-        let found = rows.iter().find(|row| self.differs(pair, row)).map(|row| {
-            let place = Place::parse(&row.key).map(|(place, _)| place.key);
-            format!("n{member} counts its comparison with n{peer}, but {place:?} still differs: {row:?}")
-        });
+        let found = rows
+            .iter()
+            .find(|row| self.differs(row) && self.is_compared(pair, &row.key))
+            .map(|row| {
+                let place = Place::parse(&row.key).map(|(place, _)| place.key);
+                format!("n{member} counts its comparison with n{peer}, but {place:?} still differs: {row:?}")
+            });
         monitor.report(self.now_us, promise, found);
     }
 
@@ -182,18 +150,17 @@ impl World {
             return;
         };
         let behind = node.not_caught_up();
-        for pair in awaited
-            .into_iter()
-            .filter(|(.., peer)| !behind.contains(&self.ids[*peer]))
-            .collect::<Vec<_>>()
-        {
-            self.check_differences(monitor, pair, Promise::CaughtUpEqual);
-            self.rules.differences.open.remove(&pair);
+        let mut ended = Vec::new();
+        for pair @ (.., peer) in awaited {
+            let is_caught_up = !behind.contains(&self.ids[peer]);
+            if is_caught_up {
+                self.check_differences(monitor, pair, Promise::CaughtUpEqual);
+            }
+            // A peer that returns is compared anew.
+            ended.extend((is_caught_up || !node.is_up(self.ids[peer])).then_some(pair));
         }
-        // A peer that returns is compared anew.
-        if let Process::Up(node) = &self.members[member].process {
-            let is_kept = |of, goal, peer: usize| of != member || goal == Goal::Refill || node.is_up(self.ids[peer]);
-            (self.rules.differences.open).retain(|(of, goal, peer), _| is_kept(*of, *goal, *peer));
+        for pair in ended {
+            self.rules.differences.open.remove(&pair);
         }
     }
 
@@ -202,13 +169,16 @@ impl World {
         disk.rotted.is_empty() && !disk.store.has_damaged_table
     }
 
-    /// What may differ in a space of two disks. Both are read in the order of their keys, and only unequal rows are decoded.
-    fn unequal_rows(&self, holder: usize, lacker: usize, space: Space) -> Vec<Difference> {
+    /// What differs in a space of two disks. Both are read in the order of their keys, and only unequal rows are decoded.
+    fn unequal_rows(&self, pair: Comparison, holder: usize, lacker: usize, space: Space) -> Vec<Difference> {
         let mut others = self.members[lacker].disk.store.rows(space).peekable();
         let mut unequal = Vec::new();
         for (key, row) in self.members[holder].disk.store.rows(space) {
             while others.next_if(|(other, _)| *other < key).is_some() {}
             let other = others.next_if(|(other, _)| *other == key).map(|(_, other)| other);
+            if other == Some(row) || !self.is_compared(pair, key) {
+                continue;
+            }
             let difference = |dot| Difference {
                 space,
                 key: key.to_vec(),
@@ -218,9 +188,7 @@ impl World {
             };
             if space != Space::Rows {
                 unequal.extend(other.is_none().then(|| difference(None)));
-            } else if other != Some(row)
-                && let Ok((_, record)) = decode_row(row)
-            {
+            } else if let Ok((_, record)) = decode_row(row) {
                 let other = other.and_then(|other| decode_row(other).ok());
                 let dots = record.siblings().iter().map(|sibling| sibling.dot);
                 let unseen = dots.filter(|dot| other.as_ref().is_none_or(|(_, other)| !other.context().covers(*dot)));
@@ -228,5 +196,39 @@ impl World {
             }
         }
         unequal
+    }
+
+    /// Whether a difference still exists.
+    fn differs(&self, row: &Difference) -> bool {
+        let has = |of: usize| self.members[of].disk.store.get(row.space, &row.key) != Ok(None);
+        let Some(dot) = row.dot else {
+            return has(row.holder) && !has(row.lacker);
+        };
+        (self.record_on(row.holder, &row.key)).is_some_and(|record| record.find(dot).is_some())
+            && (self.record_on(row.lacker, &row.key)).is_none_or(|record| !record.context().covers(dot))
+    }
+
+    /// Whether two members compare the row with this key. A refilling member may lack the bucket.
+    fn is_compared(&self, (member, goal, peer): Comparison, key: &[u8]) -> bool {
+        let homes_count = || {
+            let (place, _) = Place::parse(key)?;
+            let copies_at = |of| {
+                Some(
+                    self.node_of(of)?
+                        .registry()
+                        .bucket_by_id(place.bucket)?
+                        .settings
+                        .copies(),
+                )
+            };
+            let copies = copies_at(peer).filter(|copies| goal == Goal::Refill || copies_at(member) == Some(*copies))?;
+            let homes = self.node_of(member)?.layout().old_homes(place.partition, copies);
+            Some(
+                homes
+                    .filter(|home| [self.ids[member], self.ids[peer]].contains(home))
+                    .count(),
+            )
+        };
+        homes_count() == Some(2)
     }
 }

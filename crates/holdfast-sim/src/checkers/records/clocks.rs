@@ -104,7 +104,7 @@ impl World {
             if of.clock.offset_ms.unsigned_abs() <= FAR_OFF_MS {
                 continue;
             }
-            if self.present().iter().all(is_steady) {
+            if node.clock_off_ms().is_some() || self.present().iter().all(is_steady) {
                 let off_ms = of.clock.offset_ms;
                 let found = node
                     .clock_off_ms()

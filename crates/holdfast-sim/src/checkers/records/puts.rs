@@ -48,6 +48,8 @@ pub(crate) struct PutsSeen {
 #[derive(Default)]
 pub(crate) struct RequestSeen {
     arrivals: u32,
+    /// The operations with which the process has forwarded the request, or sent it to the homes.
+    ops_count: u32,
     /// The bucket's settings, with the W that the request asks for.
     settings: Option<BucketSettings>,
     /// Receipts deduplicate the attempts at a round, which ignores the ticks of go-aheads (rule C8).
@@ -74,7 +76,8 @@ impl PutsSeen {
     }
 
     pub(crate) fn only_attempt(&mut self, request: RequestId) -> Option<&mut RequestSeen> {
-        self.judged_attempt(request).ok()
+        let seen = self.requests.get_mut(&request)?;
+        (seen.arrivals == 1 && !seen.needs_round).then_some(seen)
     }
 
     fn attempt_of(&mut self, op: OpId) -> Option<&mut RequestSeen> {
@@ -93,9 +96,8 @@ impl PutsSeen {
 
     /// A forward must name the highest tick with which an earlier home may have stored the write (rule D7).
     fn check_forward(&mut self, request: RequestId, op: OpId, told: Tick) -> Judgement {
-        self.ops.insert(op, request);
         let granted = *self
-            .judged_attempt(request)?
+            .note_op(op, request)?
             .granted
             .values()
             .flatten()
@@ -112,18 +114,19 @@ impl PutsSeen {
         layout: Option<&Layout>,
         write: &ReplicaWrite,
     ) -> Judgement {
-        self.ops.insert(write.op, request);
         if write.becomes_current && !write.place.version.is_null() {
             self.writers.insert(write.place.version, request);
         }
-        let seen = self.judged_attempt(request)?;
+        let is_resent = self.ops.contains_key(&write.op);
+        let seen = self.note_op(write.op, request)?;
+        if is_resent {
+            return Err(NoCase);
+        }
         // In a new layout, a put begins to count again, and drops the receipts that still wait.
         if *seen.stamp.get_or_insert(stamp) != stamp {
             return Err(Declined("the layout has changed during the put"));
         }
-        if seen.fan_out.as_ref().is_some_and(|(op, _)| *op == write.op) {
-            return Err(NoCase);
-        }
+
         let last = seen.fan_out.replace((write.op, FanOut::new(write)));
         let (_, last) = last.filter(|(_, last)| last.own != write.own_context).ok_or(NoCase)?;
         let (layout, settings) = layout.zip(seen.settings).ok_or(NoCase)?;
@@ -131,12 +134,22 @@ impl PutsSeen {
         Ok(found.map(|found| format!("{request}: {found}")))
     }
 
-    /// Like [`Self::only_attempt`], with the reason if there is none.
-    fn judged_attempt(&mut self, request: RequestId) -> Result<&mut RequestSeen, Unjudged> {
-        match self.requests.get_mut(&request).filter(|seen| !seen.needs_round) {
-            Some(seen) if seen.arrivals == 1 => Ok(seen),
-            Some(_) => Err(Declined("the request has reached this process more than once")),
-            None => Err(NoCase),
+    /// Notes the operation of a forward or a fan-out, and returns its attempt if that can be judged. Each attempt has a first
+    /// operation, which follows nothing, and so is no case.
+    fn note_op(&mut self, op: OpId, request: RequestId) -> Result<&mut RequestSeen, Unjudged> {
+        let is_new = self.ops.insert(op, request).is_none();
+        let seen = self
+            .requests
+            .get_mut(&request)
+            .filter(|seen| !seen.needs_round)
+            .ok_or(NoCase)?;
+        seen.ops_count += u32::from(is_new);
+        match seen.arrivals {
+            1 => Ok(seen),
+            arrivals if is_new && seen.ops_count > arrivals => {
+                Err(Declined("the request has reached this process more than once"))
+            }
+            _ => Err(NoCase),
         }
     }
 }

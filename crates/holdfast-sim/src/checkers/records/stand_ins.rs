@@ -50,11 +50,12 @@ impl Refusals {
             Message::WriteChunk { op, stands_for, .. } => (*op, stands_for),
             _ => return Err(NoCase),
         };
-        let refused = self
-            .0
-            .get_mut(&(op, to))
-            .filter(|_| !stands_for.is_empty())
-            .ok_or(NoCase)?;
+        if stands_for.is_empty() || self.0.range((op, NodeId(0))..=(op, NodeId(u64::MAX))).next().is_none() {
+            return Err(NoCase);
+        }
+        let Some(refused) = self.0.get_mut(&(op, to)) else {
+            return Ok(None);
+        };
         // A coordinator handles its replies in order. So each home whose refusal came first may still be given this stand-in.
         let names_further_home = stands_for.len() > refused.homes_count.max(1);
         refused.homes_count = refused.homes_count.max(stands_for.len());
