@@ -11,6 +11,7 @@ mod client_interface;
 mod docs;
 mod features;
 mod imports;
+mod judgements;
 mod layers;
 mod lengths;
 mod licences;
@@ -82,6 +83,7 @@ const FILE_RULES: &[Rule] = &[
     docs::unknown_rules,
     links::pages_without_an_index,
     links::dead_anchors,
+    judgements::judgements_outside_the_checkers,
     layers::imports_against_the_layers,
     log_lines::unknown_log_lines,
     words::forbidden_words,
