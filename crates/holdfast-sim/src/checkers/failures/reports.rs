@@ -11,6 +11,7 @@ use holdfast_core::wire::piece_message::PieceRequest;
 use crate::checkers::failures::holdings::Stored;
 use crate::checkers::failures::trust::{self, Conduct, DiskReport};
 use crate::coverage::Situation;
+use crate::exemptions::Exemption;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
@@ -65,8 +66,11 @@ impl World {
                 );
             }
         }
+        let findings = &self.members[member].disk.findings;
+        let is_excused = missed.as_ref().is_some_and(|item| findings.is_met_in_passing(item));
         let found = missed.map(|item| format!("n{member} has found that it cannot read {item}, but reports no damage"));
-        monitor.report(self.now_us, Promise::DamageReported, found);
+        let excuse = is_excused.then_some(Exemption::DamageMetInPassing);
+        monitor.report_unless(self.now_us, Promise::DamageReported, found, excuse);
     }
 
     /// Checks a new report of a member that has lost pieces.
@@ -144,7 +148,17 @@ impl World {
     }
 
     /// Checks a message that a member sends.
-    pub(crate) fn check_abstaining(&self, monitor: &mut Monitor, from: usize, to: usize, message: &Message) {
+    pub(crate) fn check_conduct(&mut self, monitor: &mut Monitor, from: usize, to: usize, message: &Message) {
+        if let (
+            Message::Read {
+                place, to_merge: true, ..
+            },
+            Some(of),
+        ) = (message, self.members.get_mut(from))
+            && !of.disk.findings.is_empty()
+        {
+            of.disk.findings.note_repair(self.now_us, &place.row_key());
+        }
         let Some(node) = self.node_of(from).filter(|_| !self.rules.conduct[from].was_sound) else {
             return;
         };
