@@ -96,10 +96,10 @@ impl Findings {
         }
     }
 
-    /// Whether a read of this row has failed, but the member has begun no repair of it.
+    /// Whether a read of this row has failed, but the member has begun no repair of it. A register counts in any case.
     #[must_use]
     pub fn is_met_in_passing(&self, item: &Item) -> bool {
-        matches!(item, Item::Row(..)) && !self.in_repair.contains(item)
+        matches!(item, Item::Row(space, _) if *space != Space::Registers) && !self.in_repair.contains(item)
     }
 
     pub fn note_restart(&mut self) {
