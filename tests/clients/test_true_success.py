@@ -161,15 +161,16 @@ def test_a_removal_says_what_still_opens_the_bucket(site, bucket):
 
 
 def test_taking_rights_away_is_not_silent_if_they_stay(site):
-    """With a mistyped group or policy, or a policy that came through a group, the command ended with 0 and the user kept all rights."""
+    """With a mistyped group or policy, or a policy that came through a group, the user kept all rights without a warning."""
     for line in ("policy set editors --rights write", "group create staff --policy editors", "user create ada --group staff"):
         site.holdfast(*line.split())
     for line in ("group remove staf ada", "policy detach editor --user ada", "policy detach editor --group staff"):
         # A script that removes these again after their deletion must keep working, so a missing one is only a warning.
         assert "does not exist" in site.holdfast(*line.split()).stderr, line
-    inherited = site.holdfast("policy", "detach", "editors", "--user", "ada", check=False)
-    assert inherited.returncode == FAILED
-    follow(site, inherited)
+    site.holdfast("policy", "attach", "editors", "--user", "ada")
+    first, repeated = [site.holdfast("policy", "detach", "editors", "--user", "ada").stderr for _ in range(2)]
+    assert first == repeated and "ada keeps editors through the group staff" in first
+    site.holdfast(*re.search("`holdfast (.*?)`", first)[1].split())
     assert site.result("user", "show", "ada")["groups"] == []
     # What is true already stays a success, so that a script can run twice.
     for line in ("group remove staff ada", "policy detach editors --user ada", *["policy detach editors --group staff"] * 2):

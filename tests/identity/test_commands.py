@@ -112,7 +112,6 @@ def test_why_agrees_with_the_request_and_names_the_statement(site, ada):
 def test_a_command_says_if_it_does_something_else_than_it_seems(site, ada):
     assert "adaa is a new tenant" in site.holdfast("key", "create", "--user", "adaa").stderr
     assert "tenant" not in site.holdfast("key", "create", "--user", "ada").stderr
-    site.holdfast("policy", "attach", "editors", "--user", "ada")
     assert "its groups: design" in site.holdfast("policy", "detach", "editors", "--user", "ada").stdout
     assert "limits nothing" in site.holdfast("user", "set", "ada", "--quota", "1GB").stderr
     assert "limits nothing" not in site.holdfast("user", "set", "adaa", "--quota", "1GB").stderr

@@ -137,8 +137,8 @@ pub async fn run(command: PolicyCommand, json: bool) -> Result<(), Failure> {
             change_holder(&attachment, attachment.policies.clone(), Vec::new(), &mut out).await?;
         }
         PolicyCommand::Detach(args) => {
-            require_detachable(&args).await?;
             change_holder(&args, Vec::new(), args.policies.clone(), &mut out).await?;
+            warn_of_staying_rights(&args.rest.client()?, &args).await;
         }
         PolicyCommand::Delete(PolicyNameArgs { name, rest }) => {
             print_warnings(&rest.client()?.delete_policy(&name).await.map_err(or_too_old)?.warnings);
@@ -214,40 +214,33 @@ fn print(answer: &RestAnswer<PolicyList>, text: &str, out: &mut Printer) -> Resu
     out.lines(text, || answer.json()["policies"][0].clone())
 }
 
-/// Fails for a policy that the user has only through a group, so that its rights stay. A missing policy is only a
-/// warning, because a script may repeat the command after its deletion.
-async fn require_detachable(args: &AttachmentArgs) -> Result<(), Failure> {
-    let (rest, mut attached, mut groups) = (args.rest.client()?, Vec::new(), Vec::new());
-    if let Some(name) = &args.user {
-        for user in rest.user_in_detail(name).await?.into_typed().users {
-            (attached, groups) = (user.policies, user.groups);
-        }
-    } else if let Some(name) = &args.group {
-        for group in rest.group(name).await.map_err(or_too_old)?.into_typed().groups {
-            attached = group.policies;
-        }
+/// Warns where detaching has taken no rights away: the policy is mistyped, or the user also has it through a group.
+/// Neither is a failure, because a script may repeat the command. What the caller may not read gets no warning.
+async fn warn_of_staying_rights(rest: &RestClient, args: &AttachmentArgs) {
+    let mut groups = Vec::new();
+    if let Some(name) = &args.user
+        && let Ok(answer) = rest.user_in_detail(name).await
+    {
+        groups.extend(answer.into_typed().users.into_iter().flat_map(|user| user.groups));
     }
-    for name in args.policies.iter().filter(|name| !attached.contains(name)) {
-        let found = match rest.policy(name).await {
-            Err(error) if matches!(error.kind, ErrorKind::NotFound) => {
-                print_warnings(&[format!(
-                    "the policy {name} does not exist; `holdfast policy list` has the names"
-                )]);
-                continue;
+    let user = args.user.as_deref().unwrap_or_default();
+    for name in &args.policies {
+        match rest.policy(name).await {
+            Ok(answer) => {
+                let holders = answer.policies.iter().flat_map(|policy| &policy.groups);
+                for group in holders.filter(|group| groups.contains(group)) {
+                    print_warnings(&[format!(
+                        "{user} keeps {name} through the group {group}; run `holdfast group remove {group} {user}`, or \
+                         for all its members `holdfast policy detach {name} --group {group}`"
+                    )]);
+                }
             }
-            found => found.map_err(or_too_old)?.into_typed().policies,
-        };
-        let mut holders = found.iter().flat_map(|policy| &policy.groups);
-        if let (Some(user), Some(group)) = (&args.user, holders.find(|group| groups.contains(group))) {
-            return Err(Failure::new(
-                format!("{user} has {name} only through the group {group}"),
-                format!(
-                    "run `holdfast group remove {group} {user}`, or for all its members `holdfast policy detach {name} --group {group}`"
-                ),
-            ));
+            Err(error) if matches!(error.kind, ErrorKind::NotFound) => print_warnings(&[format!(
+                "the policy {name} does not exist; `holdfast policy list` has the names"
+            )]),
+            Err(_) => {}
         }
     }
-    Ok(())
 }
 
 async fn change_holder(
