@@ -217,6 +217,14 @@ def test_a_command_for_each_node_refuses_a_plain_one(mixed: Nodes, command: str)
     mixed.holdfast(*command.split(), "--rest-endpoints", f"{mixed.environment['HOLDFAST_REST_ENDPOINTS']},{plain}")
 
 
+@pytest.mark.parametrize("command", ["repair", "cluster free-space", "bucket orphans"])
+def test_a_command_for_each_node_takes_a_given_endpoint_with_tls(mixed: Nodes, command: str) -> None:
+    """The warning of `bucket orphans` advised to add such an endpoint, but the command then ignored it."""
+    proxy = mixed.listen(relay_to(mixed.port("b") + 1), has_tls=True)
+    with mixed.staying_on_tls():
+        mixed.holdfast(*command.split(), "--rest-endpoints", f"{mixed.environment['HOLDFAST_REST_ENDPOINTS']},{proxy.url}")
+
+
 def test_env_and_setup_hand_out_no_plain_endpoint(mixed: Nodes) -> None:
     """Their lists had the plain node, to which a shell and the nightly backup failed over."""
     local = {"HOLDFAST_DATA": str(mixed.work / "a/data")}

@@ -14,7 +14,7 @@ use holdfast_terminal::input::byte_size::show_bytes;
 use holdfast_terminal::print::Printer;
 use serde_json::{Value, json};
 
-use crate::commands::cluster::member_endpoints::advertised_endpoint;
+use crate::commands::cluster::member_endpoints::MemberEndpoints;
 
 /// List, recover or discard objects whose bucket is deleted
 ///
@@ -66,14 +66,20 @@ pub async fn run(args: OrphansArgs, json: bool) -> Result<(), Failure> {
 async fn buckets_with_orphans(rest: &RestClient, args: &RestArgs) -> Result<BTreeSet<String>, Failure> {
     let (first, cluster) = (rest.orphan_counts().await?, rest.cluster().await?);
     let others = cluster.members.iter().filter(|member| member.id != first.node.id);
+    let endpoints = MemberEndpoints::find(args, &cluster).await?;
+    let counts_at = async |rest: Option<RestClient>| match rest {
+        Some(rest) => rest.orphan_counts().await.map_err(|error| error.message),
+        None => Err("it is down, or has no REST endpoint".to_owned()),
+    };
     let ask = async |member: &MemberJson| {
-        let answer = args
-            .client_at(Vec::from_iter(advertised_endpoint(args, &cluster, member)?))?
-            .orphan_counts()
-            .await;
-        answer.map_err(|error| {
+        let mut answer = counts_at(endpoints.client_of(member)?).await;
+        // A given endpoint may be a load balancer, which has chosen another node this time.
+        if answer.as_ref().is_ok_and(|answer| answer.node.id != member.id) {
+            answer = counts_at(endpoints.advertised_client_of(member)?).await;
+        }
+        answer.map_err(|cause| {
             Failure::new(
-                format!("{} cannot be asked for its orphans: {}", member.name, error.message),
+                format!("{} cannot be asked for its orphans: {cause}", member.name),
                 "start the node, or run this where the REST ports of all nodes can be reached",
             )
             .exit(Exit::Unavailable)

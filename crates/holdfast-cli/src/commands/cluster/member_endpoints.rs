@@ -33,11 +33,15 @@ impl<'a> MemberEndpoints<'a> {
 
     /// A REST client for one member. Prefers an endpoint that the user gave, as the advertised one may be unreachable.
     pub fn client_of(&self, member: &MemberJson) -> Result<Option<RestClient>, Failure> {
-        let given = self.given.iter().find(|(id, _)| *id == member.id);
-        let endpoint = match given {
-            Some((_, endpoint)) => Some(endpoint.clone()),
-            None => advertised_endpoint(self.args, self.cluster, member)?,
-        };
+        match self.given.iter().find(|(id, _)| *id == member.id) {
+            Some((_, endpoint)) => self.args.client_at(vec![endpoint.clone()]).map(Some),
+            None => self.advertised_client_of(member),
+        }
+    }
+
+    /// A REST client for the endpoint that a member advertises.
+    pub fn advertised_client_of(&self, member: &MemberJson) -> Result<Option<RestClient>, Failure> {
+        let endpoint = advertised_endpoint(self.args, self.cluster, member)?;
         endpoint.map(|endpoint| self.args.client_at(vec![endpoint])).transpose()
     }
 }
@@ -46,11 +50,7 @@ impl<'a> MemberEndpoints<'a> {
 ///
 /// The exception is a cluster behind a proxy that ends TLS, whose members can only be reached one by one in plain HTTP.
 /// The command then warns, and sends a signature but no secret.
-pub fn advertised_endpoint(
-    args: &RestArgs,
-    cluster: &ClusterJson,
-    member: &MemberJson,
-) -> Result<Option<Url>, Failure> {
+fn advertised_endpoint(args: &RestArgs, cluster: &ClusterJson, member: &MemberJson) -> Result<Option<Url>, Failure> {
     let (name, rest) = (&member.name, &member.rest);
     if leaves_tls(&args.endpoints()?, rest) {
         if !member.up {
