@@ -1,7 +1,8 @@
 """A date that a client sees comes from the clock, whatever orders the write (rule D1).
 
 A server had once started with its clock a year ahead. Every later write of the keys of that boot kept their future date,
-so `aws s3 sync` skipped changed files, and a conditional get answered 304 for changed bytes.
+so `aws s3 sync` skipped changed files, and a conditional get answered 304 for changed bytes. A clock that is
+behind must not move a write into the past of `--at`, `rewind` or a key.
 """
 
 import subprocess
@@ -18,9 +19,12 @@ from fixtures.clocks import clock
 from fixtures.cluster import running, until
 from fixtures.contents import put_parts, set_versioning
 from fixtures.site import Site
-from past import SHORT_DAYS, moment
+from identity.rest_calls import client_of
+from past import BUCKET, SHORT_DAYS, key_at, moment, versioned_bucket
+from test_past_keys import body as body_of
+from test_past_keys import names as names_of
 from test_past_keys import over_grpc
-from test_replication import replicate
+from test_replication import is_sent, replicate, wait_for
 
 soak = pytest.mark.soak
 AHEAD_DAYS = 365
@@ -183,7 +187,6 @@ def test_the_past_follows_the_dates_that_clients_see(site):
     assert [s3.get_object(Bucket="versioned", Key=key)["Body"].read() for key in ("rewind/old", "rewind/new")] == [b"1", b"2"]
 
 
-@soak
 def test_expiry_and_default_retention_count_from_the_clock(site):
     s3 = site.s3()
     rule = {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}
@@ -214,3 +217,90 @@ def test_a_replica_and_a_restored_bucket_keep_the_order_and_the_dates(site, new_
         until(lambda: [one["LastModified"] for one in replica.s3().list_objects_v2(Bucket=bucket)["Contents"]] == [date])  # noqa: B023
         assert replica.s3().get_object(Bucket=bucket, Key="put")["Body"].read() == b"2"
         assert max(one["LastModified"] for one in replica.s3().list_object_versions(Bucket=bucket)["Versions"]) == date
+
+
+def sizes_at(site, at):
+    return {one["key"]: one["size"] for one in site.rest("GET", f"/v1/buckets/{BUCKET}/objects?at={at}")["objects"]}
+
+
+def backdated(site):
+    """Overwrites and deletes objects while the clock is a day behind. Returns an earlier time, when both had one byte."""
+    s3 = versioned_bucket(site)
+    for key in ("deleted", "put"):
+        s3.put_object(Bucket=BUCKET, Key=key, Body=b"1")
+    then = moment()
+    for key in ("deleted", "put"):
+        s3.put_object(Bucket=BUCKET, Key=key, Body=b"22")
+    until(lambda: site.holdfast("cluster", "accept-clock", check=False).returncode == 0)
+    restart(site, **clock("-1d"))
+    for body in (b"333", b"4444"):
+        until(lambda: rest_put(site, BUCKET, "put", body))  # noqa: B023
+    site.rest("DELETE", f"/v1/buckets/{BUCKET}/objects/deleted")
+    latest = site.rest("GET", f"/v1/buckets/{BUCKET}/versions")["versions"][0]
+    assert latest["delete_marker"] and datetime.fromisoformat(latest["modified"]) < now() - timedelta(hours=23)
+    # The server that answers is the one whose clock is wrong.
+    assert sizes_at(site, then) == {"deleted": 1, "put": 1}
+    assert sizes_at(site, latest["modified"]) == {}
+    restart(site)
+    return then
+
+
+def assert_past_is_intact(site, then):
+    assert sizes_at(site, then) == {"deleted": 1, "put": 1}
+    assert sizes_at(site, moment()) == {"put": 4}
+    past = client_of(site, key_at(site, then))
+    assert {key: body_of(past, key) for key in names_of(past)} == {"deleted": b"1", "put": b"1"}
+    versions = past.list_object_versions(Bucket=BUCKET)
+    assert [one["Size"] for one in versions["Versions"]] == [1, 1] and "DeleteMarkers" not in versions
+    latest = site.s3().head_object(Bucket=BUCKET, Key="put")["VersionId"]
+    assert status_of(past.get_object, Bucket=BUCKET, Key="put", VersionId=latest) == 404
+
+
+def test_a_clock_that_is_behind_moves_no_write_before_the_version_that_it_replaces(new_site):
+    """Such a write had only the wrong date, so the past showed it, and a rewind left it in place."""
+    site = new_site(settings=SHORT_DAYS)
+    then = backdated(site)
+    assert_past_is_intact(site, then)
+    site.holdfast("rewind", f"hf://{BUCKET}", "--to", then, "--yes")
+    assert [body_of(site.s3(), key) for key in ("deleted", "put")] == [b"1", b"1"]
+
+
+def test_a_clock_that_is_behind_makes_no_version_expire_early(new_site):
+    """By their dates the writes are 43,200 short days old, and so is the end of the versions below them."""
+    site = new_site(settings=SHORT_DAYS)
+    backdated(site)
+    s3 = site.s3()
+    ages = {"Expiration": {"Days": 1000}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1000}}
+    rules = [{"Filter": {"Prefix": ""}} | ages, {"Filter": {"Prefix": "put-"}, "Expiration": {"Days": 1}}]
+    before = s3.list_object_versions(Bucket=BUCKET)
+    s3.put_bucket_lifecycle_configuration(Bucket=BUCKET, LifecycleConfiguration={"Rules": [{"Status": "Enabled"} | one for one in rules]})
+    # The expiry of this object shows that the rules have run.
+    s3.put_object(Bucket=BUCKET, Key="put-short", Body=b"1")
+    until(lambda: status_of(s3.head_object, Bucket=BUCKET, Key="put-short") == 404)
+    after = s3.list_object_versions(Bucket=BUCKET)
+    for kind in ("Versions", "DeleteMarkers"):
+        assert [one for one in after[kind] if one["Key"] != "put-short"] == before[kind]
+
+
+@soak
+def test_a_replica_and_a_restored_bucket_keep_backdated_writes_out_of_the_past(new_site, work):
+    site, replica, restored = (new_site(settings=SHORT_DAYS) for _ in range(3))
+    then = backdated(site)
+    archive = Archive(site, work / "archive", key_file=str(work / "backup-key"))
+    site.holdfast("backup", "key", archive.key_file)
+    archive.create("--bucket", BUCKET)
+    archive.restore(restored, "--bucket", BUCKET)
+    assert_past_is_intact(restored, then)
+
+    # A replica ranks a null version, and so all above it, by the time of the transfer. Their dates still count.
+    s3 = site.s3()
+    set_versioning(s3, BUCKET, "Suspended")
+    s3.put_object(Bucket=BUCKET, Key="null", Body=b"1")
+    set_versioning(s3, BUCKET, "Enabled")
+    s3.put_object(Bucket=BUCKET, Key="null", Body=b"22")
+    later = moment()
+    s3.delete_object(Bucket=BUCKET, Key="null")
+    replicate(site, replica, BUCKET)
+    wait_for(site, is_sent)
+    assert_past_is_intact(replica, then)
+    assert sizes_at(replica, later) == {"null": 2, "put": 4}

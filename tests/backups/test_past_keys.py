@@ -498,6 +498,26 @@ def test_a_key_does_not_hide_what_was_overwritten_without_versioning(site):
 
 @soak
 @one_node
+def test_a_suspension_ends_a_key_with_a_large_view_only_if_that_was_overwritten(site):
+    """Enabling versioning again ended every key with more than 10,000 versions under its prefix."""
+    s3 = site.s3()
+    s3.create_bucket(Bucket=BUCKET)
+    s3.put_object(Bucket=BUCKET, Key="z", Body=b"good")
+    set_versioning(s3, BUCKET, "Enabled")
+    s3.put_object(Bucket=BUCKET, Key="many/kept", Body=b"good")
+    for page in range(11):
+        s3.delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": f"many/{page}-{index}"} for index in range(1000)]})
+    then = moment()
+    intact, overwritten = site.rest("POST", "/v1/keys", request_at(then, Prefix="many/")), key_at(site, then)
+    set_versioning(s3, BUCKET, "Suspended")
+    s3.put_object(Bucket=BUCKET, Key="z", Body=b"wrecked")
+    set_versioning(s3, BUCKET, "Enabled")
+    until(lambda: expiry_s(site, overwritten))
+    assert body(client_of(site, intact), "many/kept") == b"good"
+
+
+@soak
+@one_node
 def test_a_gateway_of_release_0_4_refuses_the_key(site, binary_0_4):
     request = request_at(wrecked(site))
     key = site.rest("POST", "/v1/keys", request)

@@ -60,6 +60,8 @@ def test_an_object_whose_old_version_has_expired_is_not_hidden(site):
         s3.put_object(Bucket="photos", Key=key, Body=b"second")
     until(lambda: len(s3.list_object_versions(Bucket="photos", Prefix="short/")["Versions"]) == 1)
 
+    assert "lifecycle rule that may have removed" in site.holdfast("ls", "-r", "hf://photos", "--at", between).stderr
+    assert "warning" not in site.holdfast("ls", "hf://photos/kept/", "--at", between).stderr
     assert "warning" not in site.holdfast("rewind", "hf://photos/kept/", "--to", between, "--dry-run").stderr
     done = site.holdfast("rewind", "hf://photos", "--to", between, "--yes", check=False)
     assert done.returncode == 1 and "1 object could not be rewound" in done.stderr
@@ -87,3 +89,31 @@ def test_a_version_that_a_filter_has_spared_does_not_stand_in_for_its_expired_su
     s3.put_object(Bucket="photos", Key="lately", Body=b"bad")
     site.holdfast("rewind", "hf://photos", "--to", between, "--yes")
     assert bodies(s3, "photos") == {"k": b"current", "lately": b"good"}
+
+
+@pytest.mark.cluster(nodes=1)
+def test_a_time_before_versioning_gets_a_warning_and_hides_no_overwritten_object(site):
+    """`--at` answered without a word. A rewind took the overwritten object for a new one, hid it, and ended with 0."""
+    s3 = site.s3()
+    s3.create_bucket(Bucket="photos")
+    for key in ("kept", "overwritten"):
+        s3.put_object(Bucket="photos", Key=key, Body=b"first")
+    before = moment()
+    s3.put_object(Bucket="photos", Key="overwritten", Body=b"second")
+    set_versioning(s3, "photos", "Enabled")
+    after = moment()
+    for key in ("kept", "new"):
+        s3.put_object(Bucket="photos", Key=key, Body=b"third")
+
+    for *command, flag in (
+        ["ls", "hf://photos", "--at"],
+        ["cp", "-r", "hf://photos", "then", "--at"],
+        ["rewind", "hf://photos", "-n", "--to"],
+    ):
+        assert site.holdfast(*command, flag, before).stderr.count("versioning enabled only since") == 1
+        assert "warning" not in site.holdfast(*command, flag, after).stderr
+    done = site.holdfast("rewind", "hf://photos", "--to", before, "--yes", check=False)
+    assert done.returncode == 1 and "1 object could not be rewound" in done.stderr
+    assert bodies(s3, "photos") == {"kept": b"first", "overwritten": b"second"}
+    set_versioning(s3, "photos", "Suspended")
+    assert "versioning suspended" in site.holdfast("ls", "hf://photos", "--at", after).stderr

@@ -1535,6 +1535,7 @@ class Page(TypedDict):
     objects: list[Listed]
     prefixes: list[str]
     status: Success
+    warnings: NotRequired[list[str]]
 
 
 class PartSent(TypedDict):
@@ -1985,6 +1986,7 @@ class RewindPlan(TypedDict):
     next: NotRequired[str | None]
     status: Success
     unknown: NotRequired[list[str]]
+    warnings: NotRequired[list[str]]
 
 
 class Role(TypedDict):

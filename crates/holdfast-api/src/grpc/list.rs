@@ -159,7 +159,7 @@ impl ListPager {
             version_id: Some(entry.version.to_string()),
             size: entry.size,
             etag: entry.etag,
-            modified: Some(messages::time(shown_date_ms(entry.modified_ms))),
+            modified: Some(messages::time(entry.modified_ms)),
             dot: dot_text(entry.dot),
             siblings: 1,
             clock: None,
@@ -169,6 +169,7 @@ impl ListPager {
             prefixes: page.prefixes,
             next: page.next,
             by_stand_ins: page.by_stand_ins,
+            warnings: page.warnings,
         })
     }
 }

@@ -252,6 +252,7 @@ async fn plan_rewind(
         examined: page.examined,
         changes: page.steps.into_iter().map(rewind_change).collect(),
         unknown: page.unknown,
+        warnings: page.warnings,
         kept_since: page.kept_since_ms.map(messages::time),
         next: page.next,
     })

@@ -217,7 +217,7 @@ pub struct RewindPage {
     #[cfg_attr(feature = "openapi", schema(example = "photos"))]
     pub bucket: String,
     pub changes: Vec<RewindChange>,
-    /// Objects that the rewind skips, because a lifecycle rule may have removed their version of that time
+    /// Objects that the rewind skips, because their version of that time may have expired or been overwritten
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown: Vec<String>,
     /// The time since which lifecycle rules have kept all old versions. Present only if the rewind goes back further

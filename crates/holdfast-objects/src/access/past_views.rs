@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use holdfast_core::gossip::CLOCK_OFF_MS;
 use holdfast_core::registry::bucket_setting_name;
-use holdfast_core::types::bucket::{AccessKey, Bucket};
+use holdfast_core::types::bucket::{AccessKey, Bucket, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_node::clock::{shown_date_ms, unix_ms};
 use holdfast_s3::configuration::lifecycle::LifecycleRules;
@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use super::keys::edit_stored_key;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
+use crate::backend::past_time::PastTime;
 use crate::error::{BackendResult, OperationError};
 use crate::storage::listing::{VersionQuery, page_of_versions};
 
@@ -36,7 +37,8 @@ pub(crate) const COPIED_LIMITS_SETTING: &str = "copied-limits";
 /// The word in [`COPIED_LIMITS_SETTING`] which says that the origin repeats its removals of versions at the replica.
 pub(crate) const REPLICATED_REMOVALS: &str = "removals";
 
-/// How many pages of versions a request that enables versioning searches for each key. A larger view counts as changed.
+/// How many pages of versions a request that enables versioning searches for each key. The search of a larger view is
+/// repeated in the background.
 const SEARCHED_PAGES_MAX: usize = 10;
 
 /// What a restored bucket knows of the past in its backup. Times are Unix milliseconds. Release 0.5.0 stored none.
@@ -82,15 +84,21 @@ pub(super) fn is_within(view: &PastView, name: &str, wanted: WantedAction<'_>) -
     is_in_prefix && name == view.bucket
 }
 
-/// The Unix millisecond from which today's lifecycle rules may remove a version of the view. `None`: they remove none.
-pub(crate) async fn kept_until_ms(backend: &Backend, bucket: &Bucket, view: &PastView) -> BackendResult<Option<u64>> {
+/// The Unix millisecond from which today's lifecycle rules may remove a version that was current under `prefix` at
+/// `at_ms`. `None`: they remove none.
+pub(crate) async fn kept_until_ms(
+    backend: &Backend,
+    bucket: &Bucket,
+    prefix: &str,
+    at_ms: u64,
+) -> BackendResult<Option<u64>> {
     // A replica runs no rules. Those that it has copied count only if its origin repeats their removals here.
     if bucket.settings.import == ImportState::Replica && !gets_removals(backend, bucket).await? {
         return Ok(None);
     }
-    let overlaps = |prefix: &str| prefix.starts_with(&view.prefix) || view.prefix.starts_with(prefix);
+    let overlaps = |other: &str| other.starts_with(prefix) || prefix.starts_with(other);
     let rules = backend.rules_of::<LifecycleRules>(bucket).await?;
-    Ok(rules.and_then(|rules| rules.state_kept_until_ms(overlaps, view.at_ms, backend.lifecycle_day_ms)))
+    Ok(rules.and_then(|rules| rules.state_kept_until_ms(overlaps, at_ms, backend.lifecycle_day_ms)))
 }
 
 /// Whether a replica's origin replicated its removals of versions when its settings were last copied.
@@ -98,6 +106,11 @@ pub(crate) async fn gets_removals(backend: &Backend, replica: &Bucket) -> Backen
     let name = bucket_setting_name(replica.settings.id, COPIED_LIMITS_SETTING);
     let copied = backend.client.setting(&name).await?;
     Ok(copied.is_some_and(|words| words.contains(REPLICATED_REMOVALS)))
+}
+
+/// Whether the bucket had no objects at a time, because it was created later and has not been filled from elsewhere.
+pub(crate) fn is_before_creation(bucket: &Bucket, at_ms: u64) -> bool {
+    bucket.settings.import == ImportState::Never && at_ms < shown_date_ms(bucket.created_ms)
 }
 
 /// Why the bucket cannot show the view now, and what to do about it. `None` if it can.
@@ -123,12 +136,12 @@ pub(crate) async fn obstacle(
             "is being imported, so its past is not complete yet".to_owned(),
             "wait until `holdfast import status` says that the import has ended",
         )
-    } else if settings.import == ImportState::Never && view.at_ms < bucket.created_ms && is_date_right {
+    } else if is_before_creation(bucket, view.at_ms) && is_date_right {
         (
             format!("was only created at {}", iso_date(bucket.created_ms)),
             "create a key for a later time",
         )
-    } else if let Some(until_ms) = kept_until_ms(backend, bucket, view).await?
+    } else if let Some(until_ms) = kept_until_ms(backend, bucket, &view.prefix, view.at_ms).await?
         && until_ms <= backend.agreed_ms()
     {
         (
@@ -145,53 +158,63 @@ pub(crate) async fn obstacle(
     Ok(Some((format!("the bucket {name} {why}"), what_to_do)))
 }
 
-/// Warns if the view's bucket may lack versions of its time, although nothing stands in the way of the key.
-pub(super) async fn incomplete_warnings(backend: &Backend, view: &PastView) -> BackendResult<Vec<String>> {
-    let Some(bucket) = backend.client.bucket(&view.bucket).await? else {
-        return Ok(Vec::new());
-    };
-    let mut causes = Vec::from_iter(lack_of_copy(backend, &bucket, view).await?);
-    let versioned_ms = backend.client.versioned_since_ms(&bucket.name).await?;
-    causes.extend(versioned_ms.filter(|since_ms| view.at_ms < *since_ms).map(|since_ms| {
-        format!(
-            "has had its versioning enabled only since {}; the key lacks the objects that were overwritten or deleted \
-             while it was off or suspended, so choose a later time if you can",
-            iso_date(shown_date_ms(since_ms))
-        )
-    }));
-    let warning = |cause: &String| format!("the bucket {} {cause}", bucket.name);
-    Ok(causes.iter().map(warning).collect())
+/// Warns if a bucket may lack versions of a past time, for any cause but its lifecycle rules.
+pub(crate) async fn incomplete_warnings(backend: &Backend, name: &str, at_ms: u64) -> Vec<String> {
+    let unchecked = |_| vec!["could not be checked for gaps in its past; see `holdfast cluster status`".to_owned()];
+    let causes = causes_of_gaps(backend, name, at_ms).await.unwrap_or_else(unchecked);
+    Vec::from_iter(causes.iter().map(|cause| format!("the bucket {name} {cause}")))
 }
 
-/// Why a replica, an imported or a restored bucket may lack versions that its source had at the view's time.
-async fn lack_of_copy(backend: &Backend, bucket: &Bucket, view: &PastView) -> BackendResult<Option<String>> {
-    const COPIED: &str = "the key shows only the versions that were copied into it";
+async fn causes_of_gaps(backend: &Backend, name: &str, at_ms: u64) -> BackendResult<Vec<String>> {
+    const LACKS: &str = "its past lacks the objects that were overwritten or deleted";
+    let bucket = backend.client.bucket(name).await?;
+    let Some(bucket) = bucket.filter(|bucket| !is_before_creation(bucket, at_ms)) else {
+        return Ok(Vec::new());
+    };
+    let mut causes = Vec::from_iter(lack_of_copy(backend, &bucket, at_ms).await?);
+    if bucket.settings.versioning == Versioning::Suspended {
+        causes.push(format!(
+            "has its versioning suspended; {LACKS} while it was not enabled"
+        ));
+    } else if let Some(since_ms) = backend.client.versioned_since_ms(name).await?.map(shown_date_ms)
+        && at_ms < since_ms
+    {
+        causes.push(format!(
+            "has had its versioning enabled only since {}; {LACKS} while it was off or suspended, so choose a later \
+             time if you can",
+            iso_date(since_ms)
+        ));
+    }
+    Ok(causes)
+}
+
+/// Why a replica, an imported or a restored bucket may lack versions that its source had at `at_ms`.
+async fn lack_of_copy(backend: &Backend, bucket: &Bucket, at_ms: u64) -> BackendResult<Option<String>> {
+    const COPIED: &str = "it shows only the versions that were copied into it";
     if bucket.settings.import == ImportState::Never {
         return Ok(None);
     }
     if bucket.settings.import == ImportState::Replica {
         let mut cause =
-            "is a replica; the key shows only the versions that have reached it, so choose a time before its \
-                         lag"
-            .to_owned();
-        if kept_until_ms(backend, bucket, view).await?.is_none() {
+            "is a replica; it shows only the versions that have reached it, so choose a time before its lag".to_owned();
+        if kept_until_ms(backend, bucket, "", at_ms).await?.is_none() {
             cause += ". If its origin has --replicate-removals, the origin's lifecycle rules remove versions here too, and \
-                      the key expires in time only after `holdfast replication copy-settings`";
+                      a key that sees the past expires in time only after `holdfast replication copy-settings`";
         }
         return Ok(Some(cause));
     }
     let name = bucket_setting_name(bucket.settings.id, RESTORE_SETTING);
     let Some(stored) = backend.client.setting(&name).await? else {
-        let is_earlier = view.at_ms < bucket.created_ms;
+        let is_earlier = at_ms < bucket.created_ms;
         return Ok(is_earlier.then(|| format!("was filled from elsewhere after that time; {COPIED}")));
     };
     let past: RestoredPast = serde_json::from_str(&stored).unwrap_or_default();
-    if past.restored_ms.is_some_and(|restored_ms| restored_ms <= view.at_ms) {
+    if past.restored_ms.is_some_and(|restored_ms| restored_ms <= at_ms) {
         return Ok(None);
     }
     let backup = (past.backup_ms).map_or("a backup".to_owned(), |ms| format!("the backup of {}", iso_date(ms)));
     let mut cause = format!("was restored from {backup}; {COPIED}");
-    if let Some(since_ms) = past.kept_since_ms.filter(|since_ms| view.at_ms < *since_ms) {
+    if let Some(since_ms) = past.kept_since_ms.filter(|since_ms| at_ms < *since_ms) {
         cause += &format!(
             ". A lifecycle rule may have removed those from before {} when the backup was made, so restore an earlier \
              backup",
@@ -208,7 +231,7 @@ pub(crate) async fn end_overwritten_views(backend: &Backend, bucket: &Bucket) ->
     for key in backend.client.access_keys().await? {
         if let Some(view) = view_of(&key).filter(|view| view.bucket == bucket.name)
             && key.expires_s.is_none_or(|expires_s| expires_s > now_s)
-            && may_be_overwritten(backend, bucket, &view).await?
+            && may_be_overwritten(backend, bucket, &view, SEARCHED_PAGES_MAX).await?
         {
             expire_view(backend, &key, now_s).await?;
         }
@@ -216,21 +239,30 @@ pub(crate) async fn end_overwritten_views(backend: &Backend, bucket: &Bucket) ->
     Ok(())
 }
 
-/// Whether a null version was written after the view's time, and so may have replaced one of the view.
-async fn may_be_overwritten(backend: &Backend, bucket: &Bucket, view: &PastView) -> BackendResult<bool> {
+/// Whether the view's first `pages_max` pages of versions have a null version that was written after its time, and so
+/// may have replaced one of the view.
+pub(crate) async fn may_be_overwritten(
+    backend: &Backend,
+    bucket: &Bucket,
+    view: &PastView,
+    pages_max: usize,
+) -> BackendResult<bool> {
+    let time = PastTime::new(backend, bucket.settings, view.at_ms);
     let mut query = VersionQuery {
         count_max: PAGE_ENTRIES_MAX,
         ..VersionQuery::first_under(&view.prefix)
     };
-    for _ in 0..SEARCHED_PAGES_MAX {
+    for _ in 0..pages_max {
         let page = page_of_versions(&backend.client, bucket, query.clone()).await?;
-        if (page.versions()).any(|listed| listed.version.is_null() && listed.modified_ms > view.at_ms) {
-            return Ok(true);
+        for listed in page.versions() {
+            if listed.version.is_null() && !time.includes(listed.key, listed.rank, listed.modified_ms).await? {
+                return Ok(true);
+            }
         }
-        let Some(next) = page.next else { return Ok(false) };
+        let Some(next) = page.next else { break };
         query.after = next;
     }
-    Ok(true)
+    Ok(false)
 }
 
 pub(crate) fn expire_by(key: &mut AccessKey, until_s: u64) {

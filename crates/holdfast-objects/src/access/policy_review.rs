@@ -167,9 +167,7 @@ pub fn key_policy_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
 pub async fn key_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     let mut warnings = key_policy_warnings(backend, key);
     if let Some(view) = view_of(key) {
-        let unchecked =
-            |_| vec!["the bucket's past could not be checked for gaps; see `holdfast cluster status`".to_owned()];
-        warnings.extend(incomplete_warnings(backend, &view).await.unwrap_or_else(unchecked));
+        warnings.extend(incomplete_warnings(backend, &view.bucket, view.at_ms).await);
     }
     let policy = parsed_policy(backend, key.policy.as_ref(), PolicyHolder::AccessKey);
     let Some((user, policy)) = key.user.as_ref().zip(policy) else {

@@ -4,7 +4,8 @@
 //! [`records`] and [`configurations`] read and write what is stored of a key and of a bucket, without regard to the
 //! client. `hooks.rs` names the points at which a request meets the features, which keep their own state.
 //! `cluster_facts.rs` and `cluster_defaults.rs` have what other crates may read of the cluster without a proof of
-//! rights. `identity` has the rows of users, groups and named policies, and resolves them.
+//! rights. `identity` has the rows of users, groups and named policies, and resolves them. `past_time.rs` decides which
+//! versions existed at a past time.
 
 pub(crate) mod cluster_defaults;
 mod cluster_facts;
@@ -14,6 +15,7 @@ pub mod configurations;
 pub(crate) mod hooks;
 pub(crate) mod identity;
 pub mod oidc;
+pub(crate) mod past_time;
 pub(crate) mod policy_cache;
 pub mod records;
 pub(crate) mod trusted_time;

@@ -111,7 +111,7 @@ impl Hooks for FeatureState {
     }
 
     fn list_past<'a>(&self, backend: &'a Backend, list: List, at_ms: u64) -> HookFuture<'a, ListOutcome> {
-        past_keys::reads::list(&backend.client, list, at_ms).boxed()
+        past_keys::reads::list(backend, list, at_ms).boxed()
     }
 
     fn confirm_past_absence<'a>(&self, record: RecordRef<'a>, at_ms: u64) -> HookFuture<'a, bool> {

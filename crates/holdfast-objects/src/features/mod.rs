@@ -53,6 +53,7 @@ use imports::job::Imports;
 use lost_objects::LostObjects;
 use lost_objects::jobs::{AuditAfterRemoval, MarkReview};
 use past_keys::expiry::watch_keys;
+use past_keys::overwrites::watch_overwrites;
 use quotas::meters::UsageMeters;
 use quotas::neighbours::receive_measurements;
 use remotes::clients::RemoteClients;
@@ -102,6 +103,7 @@ pub fn start_jobs(backend: &Arc<Backend>) -> Jobs {
         jobs.spawn(backend, AuditAfterRemoval::new(backend, running.layouts()));
         jobs.spawn_task(watch_policies(Arc::clone(backend), node.registry_changes()));
         jobs.spawn_task(watch_keys(Arc::clone(backend), node.registry_changes()));
+        jobs.spawn_task(watch_overwrites(Arc::clone(backend), node.registry_changes()));
     }
     if let Some(message_life_ms) = node.message_life_ms() {
         // The lifecycle job runs on every node, and each node expires only its own shards of a bucket.

@@ -1,8 +1,8 @@
 //! Reads the history of a versioned bucket: lists versions, finds the state of keys at a past time, and undeletes.
 //!
-//! The state of a key at a time is its highest-ranked version that is not dated later. Only stored versions and markers
-//! count, so removing one changes the history. A rewind therefore changes no object whose version of that time a
-//! lifecycle rule may have removed.
+//! The state of a key at a time is its highest-ranked version that [`PastTime`] includes. Only stored versions and
+//! markers count, so removing one changes the history. A rewind therefore changes no object whose version of that time
+//! a lifecycle rule may have removed, and hides none that may have been overwritten without versioning.
 //!
 //! **Weak**: dates come from the clocks of the nodes, so a time is only as exact as those agree. Nothing records
 //! the versions that a client or a former rule has removed.
@@ -10,16 +10,20 @@
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::Dot;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
+use holdfast_core::types::version::VersionRank;
 use holdfast_node::clock::{shown_date_ms, unix_ms};
 use holdfast_s3::configuration::lifecycle::LifecycleRules;
+use holdfast_s3::encoding::time::iso_date;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::object_headers::is_stored;
 use holdfast_s3::model::versions::VersionName;
 use http::StatusCode;
 
 use super::ObjectRef;
+use crate::access::past_views::{incomplete_warnings, is_before_creation, kept_until_ms};
 use crate::access::{self, Caller, OpenBucket, WantedAction};
 use crate::backend::Backend;
+use crate::backend::past_time::PastTime;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::names::versions::own_name;
 use crate::operations;
@@ -68,6 +72,9 @@ pub struct HistoryEntry {
     pub lock: Lock,
     /// A hash of the version's content type and other metadata.
     metadata: blake3::Hash,
+    rank: VersionRank,
+    /// The date as it is stored, which may lie in the future.
+    date_ms: u64,
 }
 
 #[derive(Debug)]
@@ -83,8 +90,10 @@ pub struct HistoryPage {
 pub struct KeyStates {
     pub now: Option<HistoryEntry>,
     pub then: Option<HistoryEntry>,
-    /// The date of the oldest version or marker that is newer than the past state.
+    /// When the oldest version or marker that is newer than the past state was written.
     changed_ms: Option<u64>,
+    /// Whether the null version is newer than the past state. Its write may have destroyed the object of that time.
+    has_newer_null: bool,
 }
 
 #[derive(Default, Debug)]
@@ -93,6 +102,8 @@ pub struct PastPage {
     pub prefixes: Vec<String>,
     pub next: Option<String>,
     pub by_stand_ins: bool,
+    /// Why the bucket may lack objects of that time. Only the first page has these warnings.
+    pub warnings: Vec<String>,
 }
 
 /// The change that returns a key to its past state.
@@ -111,14 +122,29 @@ pub enum RewindStep {
 pub struct PlannedRewind {
     pub examined: u64,
     pub steps: Vec<RewindStep>,
-    /// The keys that the rewind skips, because a lifecycle rule may have removed their version of that time.
+    /// The keys that the rewind skips, because their version of that time may have expired or been overwritten.
     pub unknown: Vec<String>,
     /// The time since which lifecycle rules keep all old versions, if that is later than the rewind's target time.
     pub kept_since_ms: Option<u64>,
+    /// Why else the bucket may lack objects of that time. Only the first page has these warnings.
+    pub warnings: Vec<String>,
     pub next: Option<String>,
 }
 
 impl KeyStates {
+    /// Goes through further versions of the key, newest first. Returns whether one of them was current at `time`.
+    async fn find_past(&mut self, time: PastTime<'_>, versions: &[HistoryEntry]) -> BackendResult<bool> {
+        for entry in versions {
+            if time.includes(&entry.key, entry.rank, entry.date_ms).await? {
+                self.then = (!entry.is_marker).then(|| entry.clone());
+                return Ok(true);
+            }
+            self.changed_ms = Some(time.written_ms(entry.dot, entry.date_ms));
+            self.has_newer_null |= entry.rank.version.is_null();
+        }
+        Ok(false)
+    }
+
     /// The step that rewinds this key. It compares size, ETag and metadata, not ids, so a repeat copies nothing twice.
     fn rewind_step(self) -> Option<RewindStep> {
         match (self.then, self.now) {
@@ -191,6 +217,24 @@ impl<'a> VersionHistory<'a> {
 
     /// Lists at most `count_max` keys and folders with their states now and at `at_ms`. No page ends inside a key.
     pub async fn page_at(&self, at_ms: u64, after: &str, count_max: u32) -> RequestResult<PastPage> {
+        let mut past = self.page_of_states(at_ms, after, count_max).await?;
+        let (prefix, _) = self.keys.prefix_and_delimiter();
+        if after.is_empty()
+            && !is_before_creation(&self.bucket, at_ms)
+            && let Some(until_ms) = kept_until_ms(self.backend, &self.bucket, prefix, at_ms).await?
+            && until_ms <= self.backend.agreed_ms()
+        {
+            past.warnings.push(format!(
+                "the bucket {} has a lifecycle rule that may have removed the versions of that time since {}",
+                self.bucket.name,
+                iso_date(until_ms)
+            ));
+        }
+        Ok(past)
+    }
+
+    /// Like [`Self::page_at`], without the warning of lifecycle rules, which a rewind judges key by key.
+    async fn page_of_states(&self, at_ms: u64, after: &str, count_max: u32) -> RequestResult<PastPage> {
         self.require_versions()?;
         let count_max = match self.keys {
             KeyRange::Key(_) => SINGLE_KEY_ENTRIES,
@@ -204,6 +248,9 @@ impl<'a> VersionHistory<'a> {
             }
         }
         past.prefixes = folders;
+        if after.is_empty() {
+            past.warnings = incomplete_warnings(self.backend, &self.bucket.name, at_ms).await;
+        }
         Ok(past)
     }
 
@@ -226,7 +273,7 @@ impl<'a> VersionHistory<'a> {
                 "enable it first with `holdfast bucket set BUCKET --versioning`",
             ));
         }
-        let past = self.page_at(to_ms, after, count_max).await?;
+        let past = self.page_of_states(to_ms, after, count_max).await?;
         let rules = self.backend.rules_of::<LifecycleRules>(&self.bucket).await?;
         // Read the clock after the listing, so that the time covers every expiry that the listing can have met.
         let (now_ms, day_ms) = (unix_ms(), self.backend.lifecycle_day_ms);
@@ -237,6 +284,7 @@ impl<'a> VersionHistory<'a> {
         let mut page = PlannedRewind {
             examined: past.keys.len() as u64,
             kept_since_ms: kept_since_ms(self.keys),
+            warnings: past.warnings,
             next: past.next,
             ..PlannedRewind::default()
         };
@@ -245,12 +293,13 @@ impl<'a> VersionHistory<'a> {
             || rules.as_ref().is_some_and(|rules| rules.filters_old_versions());
         for states in past.keys {
             let changed_ms = states.changed_ms;
+            let may_be_overwritten = states.has_newer_null && !is_before_creation(&self.bucket, to_ms);
             let Some(step) = states.rewind_step() else { continue };
             let (RewindStep::Restore(entry) | RewindStep::Undelete(entry) | RewindStep::Delete(entry)) = &step;
-            let is_unknown = kept_since_ms(KeyRange::Key(&entry.key)).is_some_and(|since_ms| {
-                matches!(step, RewindStep::Delete(_)) || (may_have_gaps && changed_ms < Some(since_ms))
-            });
-            if is_unknown {
+            let hides = matches!(step, RewindStep::Delete(_));
+            let may_have_expired = kept_since_ms(KeyRange::Key(&entry.key))
+                .is_some_and(|since_ms| hides || (may_have_gaps && changed_ms < Some(since_ms)));
+            if may_have_expired || (hides && may_be_overwritten) {
                 page.unknown.push(entry.key.clone());
             } else {
                 page.steps.push(step);
@@ -270,28 +319,25 @@ impl<'a> VersionHistory<'a> {
             by_stand_ins: page.by_stand_ins,
             ..PastPage::default()
         };
+        let time = PastTime::new(self.backend, self.bucket.settings, at_ms);
         for versions in page.entries.chunk_by(|one, other| one.key == other.key) {
             let Some(latest) = versions.first() else { continue };
-            let mut changed_ms = None;
-            let mut find_past = |entries: &[HistoryEntry]| {
-                let newer = entries.iter().take_while(|entry| entry.modified_ms > at_ms).count();
-                changed_ms = entries[..newer].last().map(|entry| entry.modified_ms).or(changed_ms);
-                entries.get(newer).cloned()
+            let mut states = KeyStates {
+                now: (!latest.is_marker).then(|| latest.clone()),
+                then: None,
+                changed_ms: None,
+                has_newer_null: false,
             };
-            let mut then = find_past(versions);
+            let mut is_found = states.find_past(time, versions).await?;
             let mut rest = page.next.clone().filter(|next| next.key == latest.key);
-            while let Some(after) = rest.take().filter(|after| then.is_none() && after.below.is_some()) {
+            while let Some(after) = rest.take().filter(|after| !is_found && after.below.is_some()) {
                 let older = self
                     .page_of(KeyRange::Key(&latest.key), after, PAGE_ENTRIES_MAX)
                     .await?;
-                then = find_past(&older.entries);
+                is_found = states.find_past(time, &older.entries).await?;
                 rest = older.next;
             }
-            past.keys.push(KeyStates {
-                now: (!latest.is_marker).then(|| latest.clone()),
-                then: then.filter(|entry| !entry.is_marker),
-                changed_ms,
-            });
+            past.keys.push(states);
         }
         past.next = match keys {
             KeyRange::Key(_) if !past.keys.is_empty() => None,
@@ -429,6 +475,8 @@ impl<'a> VersionHistory<'a> {
             etag: listed.content.etag.to_owned(),
             lock,
             metadata: metadata.finalize(),
+            rank: listed.rank,
+            date_ms: listed.modified_ms,
         }
     }
 }

@@ -15,7 +15,7 @@ import { button, formRow, pageHead, pagePath, readVersioning, restPath, timeInpu
 /**
  * @import { Route } from "../versions.js"
  * @typedef {{ key: string, action: keyof typeof ACTIONS, version_id?: string, size: number, modified?: string }} Step
- * @typedef {{ keptSince?: string, unknown: number }} Expired
+ * @typedef {{ keptSince?: string, unknown: number, warnings: string[] }} Gaps
  */
 
 const ACTIONS = { restore: "restore the earlier version", undelete: "undelete", delete: "delete: it is newer" };
@@ -67,12 +67,14 @@ async function carryOut(route, steps, place) {
   result.focus();
 }
 
-/** @type {(route: Route, plan: Step[], expired: Expired, place: HTMLElement) => void} */
-function showPlan(route, plan, { keptSince, unknown }, place) {
+/** @type {(route: Route, plan: Step[], gaps: Gaps, place: HTMLElement) => void} */
+function showPlan(route, plan, { keptSince, unknown, warnings }, place) {
   const { name, query } = route;
   const time = when(query.get("to"));
-  const warning = keptSince && h("p", { role: "status" }, h("strong", {}, `Lifecycle rules keep old versions only since ${when(keptSince)}. `),
-    `Those of ${time} may be gone. Left unchanged for that reason: ${counted(unknown, "object")}. Choose a later time, or restore a backup.`);
+  const causes = warnings.map((text) => `${text[0].toUpperCase()}${text.slice(1)}. `);
+  if (keptSince) causes.push(`Lifecycle rules keep old versions only since ${when(keptSince)}. `);
+  const warning = (causes.length > 0 || unknown > 0) && h("p", { role: "status" }, h("strong", {}, causes.join("")),
+    `Versions of ${time} may be gone. Left unchanged for that reason: ${counted(unknown, "object")}. Choose a later time, or restore a backup.`);
   if (!plan.length) return void put(place, warning || empty(`Nothing has changed since ${time}.`));
   /** @type {(action: Step["action"]) => number} */
   const total = (action) => plan.filter((step) => step.action === action).length;
@@ -143,23 +145,24 @@ export async function show(main, route) {
   const plan = [];
   let after = /** @type {string | null} */ (null);
   let examined = 0;
-  /** @type {Expired} */
-  const expired = { unknown: 0 };
+  /** @type {Gaps} */
+  const gaps = { unknown: 0, warnings: [] };
   try {
     do {
       put(place, h("p", { role: "status" }, `${count(examined)} keys so far…`));
-      /** @type {{ changes: Step[], unknown?: string[], kept_since?: string, examined: number, next: string | null }} */
+      /** @type {{ changes: Step[], unknown?: string[], kept_since?: string, warnings?: string[], examined: number, next: string | null }} */
       const page = await get(restPath(name, "rewind"), { to, prefix, after }, signal);
       plan.push(...page.changes);
-      expired.unknown += page.unknown?.length ?? 0;
-      expired.keptSince ??= page.kept_since;
+      gaps.unknown += page.unknown?.length ?? 0;
+      gaps.keptSince ??= page.kept_since;
+      gaps.warnings.push(...page.warnings ?? []);
       examined += page.examined;
       after = page.next;
     } while (after && plan.length <= STEPS_MAX);
   } catch (problem) {
     return void put(place, problemSheet(problem));
   }
-  if (!after) return showPlan(route, plan, expired, place);
+  if (!after) return showPlan(route, plan, gaps, place);
   put(place, empty(`More than ${count(STEPS_MAX)} objects have changed. Rewind a smaller folder, or run:`,
     command(`holdfast rewind ${quoted(`hf://${name}/${prefix}`)} --to ${quoted(to)}`)));
 }

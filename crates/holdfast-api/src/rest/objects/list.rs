@@ -10,8 +10,8 @@ use holdfast_objects::backend::Backend;
 use holdfast_objects::names::versions::record_name;
 use holdfast_objects::operations;
 use holdfast_objects::operations::history::VersionHistory;
-use serde::Deserialize;
-use utoipa::IntoParams;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use super::version_query::time_of;
 use crate::json::{SortedJson, clock, dot_text, time};
@@ -62,6 +62,19 @@ pub(crate) struct AtQuery {
     at: Option<String>,
 }
 
+/// A page of keys
+#[derive(Serialize, ToSchema)]
+#[schema(as = Page)]
+pub(crate) struct PageAnswer {
+    // Wraps the client's released type, because a new field in it would break programs that construct it.
+    #[serde(flatten)]
+    #[schema(inline)]
+    page: ObjectPage,
+    /// With `at`, on the first page: why the bucket may lack objects of that time
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
 /// List objects
 ///
 /// Returns a page of objects, sorted by key. Continue with `after` = `next`.
@@ -69,7 +82,7 @@ pub(crate) struct AtQuery {
     get, path = "/v1/buckets/{bucket}/objects", operation_id = "list_objects", tag = "objects",
     params(InBucket, ListOptions, AtQuery, KeyQuery),
     responses(
-        (status = 200, description = "A page of objects", body = ObjectPage),
+        (status = 200, description = "A page of objects", body = PageAnswer),
         BadRequest, NoSuchBucket, AnyConflict, ReadFaults,
     )
 )]
@@ -80,7 +93,7 @@ pub(crate) async fn list(
     Query(options): Query<ListOptions>,
     Query(AtQuery { at }): Query<AtQuery>,
     Query(KeyQuery { key }): Query<KeyQuery>,
-) -> ApiResult<SortedJson<ObjectPage>> {
+) -> ApiResult<SortedJson<PageAnswer>> {
     if let Some(at) = at {
         let keys = key_range(key.as_deref(), &options.prefix, &options.delimiter)?;
         let history = VersionHistory::open(&app.backend, &caller, &bucket, keys, options.count_max()).await?;
@@ -97,7 +110,7 @@ pub(crate) async fn list(
     page_of(&app.backend, &bucket, options).await
 }
 
-async fn page_at(history: &VersionHistory<'_>, at_ms: u64, options: &ListOptions) -> ApiResult<SortedJson<ObjectPage>> {
+async fn page_at(history: &VersionHistory<'_>, at_ms: u64, options: &ListOptions) -> ApiResult<SortedJson<PageAnswer>> {
     let page = history.page_at(at_ms, &options.after, options.count_max()).await?;
     let objects = page.keys.into_iter().filter_map(|key| key.then);
     let objects = objects.map(|entry| ListedObjectJson {
@@ -105,17 +118,20 @@ async fn page_at(history: &VersionHistory<'_>, at_ms: u64, options: &ListOptions
         version_id: Some(entry.version.to_string()),
         size: entry.size,
         etag: entry.etag,
-        modified: time(shown_date_ms(entry.modified_ms)),
+        modified: time(entry.modified_ms),
         dot: dot_text(entry.dot),
         siblings: 1,
         clock: Vec::new(),
     });
-    Ok(SortedJson(ObjectPage {
-        status: Success::Success,
-        bucket: history.bucket.name.clone(),
-        objects: objects.collect(),
-        prefixes: page.prefixes,
-        next: page.next,
+    Ok(SortedJson(PageAnswer {
+        page: ObjectPage {
+            status: Success::Success,
+            bucket: history.bucket.name.clone(),
+            objects: objects.collect(),
+            prefixes: page.prefixes,
+            next: page.next,
+        },
+        warnings: page.warnings,
     }))
 }
 
@@ -123,7 +139,7 @@ pub(crate) async fn page_of(
     backend: &Backend,
     bucket: &OpenBucket,
     options: ListOptions,
-) -> ApiResult<SortedJson<ObjectPage>> {
+) -> ApiResult<SortedJson<PageAnswer>> {
     let page = List {
         settings: bucket.settings,
         count_max: options.count_max(),
@@ -157,11 +173,14 @@ pub(crate) async fn page_of(
             }
         }
     }
-    Ok(SortedJson(ObjectPage {
-        status: Success::Success,
-        bucket: bucket.name.clone(),
-        objects,
-        prefixes,
-        next: page.next,
+    Ok(SortedJson(PageAnswer {
+        page: ObjectPage {
+            status: Success::Success,
+            bucket: bucket.name.clone(),
+            objects,
+            prefixes,
+            next: page.next,
+        },
+        warnings: Vec::new(),
     }))
 }

@@ -1,7 +1,6 @@
 //! Orphans, the objects of deleted buckets (rule B5): count, list, recover and discard them.
 
 use axum::extract::{Path, State};
-use holdfast_client::types::objects::ObjectPage;
 use holdfast_client::types::repair::{OrphanCount, OrphanCounts, OrphanRemoved};
 use holdfast_client::types::status::{ProblemJson, Success};
 use holdfast_client::types::versions::VersionPageJson;
@@ -15,7 +14,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::list::{ListOptions, page_of};
+use super::list::{ListOptions, PageAnswer, page_of};
 use super::versions::{AfterVersion, page_of_history};
 use crate::json::{NodeNames, SortedJson};
 use crate::problem::{ApiResult, Problem};
@@ -90,14 +89,14 @@ pub(crate) async fn count(State(app): App, caller: By) -> ApiResult<SortedJson<O
 #[utoipa::path(
     get, path = "/v1/orphans/{id}", operation_id = "list_orphans", tag = "buckets",
     params(DeletedBucketPath, ListOptions),
-    responses((status = 200, description = "A page of orphans", body = ObjectPage), NoSuchObject, NotThisNode, ReadFaults)
+    responses((status = 200, description = "A page of orphans", body = PageAnswer), NoSuchObject, NotThisNode, ReadFaults)
 )]
 pub(crate) async fn list(
     State(app): App,
     caller: By,
     Path(path): Path<DeletedBucketPath>,
     Query(options): Query<ListOptions>,
-) -> ApiResult<SortedJson<ObjectPage>> {
+) -> ApiResult<SortedJson<PageAnswer>> {
     page_of(&app.backend, &path.open(&app.backend, &caller)?, options).await
 }
 

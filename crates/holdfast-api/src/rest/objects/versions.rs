@@ -10,8 +10,8 @@ use holdfast_objects::backend::Backend;
 use holdfast_objects::operations::history::{HistoryEntry, RewindStep, VersionHistory};
 use holdfast_objects::operations::{self, ObjectRef};
 use http::{HeaderMap, StatusCode};
-use serde::Deserialize;
-use utoipa::IntoParams;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use super::list::{KeyQuery, ListOptions};
 use super::lock::retention_json;
@@ -173,6 +173,19 @@ pub(crate) struct RewindQuery {
     limit: Option<u32>,
 }
 
+/// A page of what a rewind would change
+#[derive(Serialize, ToSchema)]
+#[schema(as = RewindPlan)]
+pub(crate) struct RewindAnswer {
+    // Wraps the client's released type, because a new field in it would break programs that construct it.
+    #[serde(flatten)]
+    #[schema(inline)]
+    page: RewindPage,
+    /// On the first page: why the bucket may lack objects of that time, apart from its lifecycle rules
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
 /// Plan a rewind
 ///
 /// Changes nothing. Returns a page of the keys that differ from what they were at a time. To carry the plan
@@ -181,7 +194,7 @@ pub(crate) struct RewindQuery {
     get, path = "/v1/buckets/{bucket}/rewind", operation_id = "plan_rewind", tag = "objects",
     params(InBucket, RewindQuery, KeyQuery),
     responses(
-        (status = 200, description = "A page of changes. It may be empty and have a `next`", body = RewindPage),
+        (status = 200, description = "A page of changes. It may be empty and have a `next`", body = RewindAnswer),
         BadRequest, NoSuchBucket, AnyConflict, ReadFaults,
     )
 )]
@@ -191,19 +204,22 @@ pub(crate) async fn plan_rewind(
     Path(InBucket { bucket }): Path<InBucket>,
     Query(query): Query<RewindQuery>,
     Query(KeyQuery { key }): Query<KeyQuery>,
-) -> ApiResult<SortedJson<RewindPage>> {
+) -> ApiResult<SortedJson<RewindAnswer>> {
     let (to_ms, count_max) = (time_of("to", &query.to)?.last_unix_ms(), page_entries(query.limit));
     let keys = key_range(key.as_deref(), &query.prefix, "")?;
     let history = VersionHistory::open(&app.backend, &caller, &bucket, keys, count_max).await?;
     let page = history.page_to_rewind(to_ms, &query.after, count_max).await?;
-    Ok(SortedJson(RewindPage {
-        status: Success::Success,
-        bucket,
-        examined: page.examined,
-        changes: page.steps.into_iter().map(change_json).collect(),
-        unknown: page.unknown,
-        kept_since: page.kept_since_ms.map(time),
-        next: page.next,
+    Ok(SortedJson(RewindAnswer {
+        page: RewindPage {
+            status: Success::Success,
+            bucket,
+            examined: page.examined,
+            changes: page.steps.into_iter().map(change_json).collect(),
+            unknown: page.unknown,
+            kept_since: page.kept_since_ms.map(time),
+            next: page.next,
+        },
+        warnings: page.warnings,
     }))
 }
 

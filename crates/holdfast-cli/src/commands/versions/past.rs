@@ -1,11 +1,16 @@
 //! Lists and finds objects as they are now, or as they were at the time of `--at`.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
 use holdfast_client::HfUri;
 use holdfast_client::rest::{KeySelection, RestClient};
 use holdfast_client::s3::{ListPage, ObjectEntry, S3Client};
 use holdfast_terminal::connection::{RestUrlArgs, S3Args};
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::moment::Moment;
+use holdfast_terminal::print::print_warnings;
+use serde_json::Value;
 
 /// The point in time at which a command reads a bucket: now, or that of `--at`.
 pub enum Viewpoint {
@@ -71,6 +76,16 @@ pub fn pattern_advice(key: &str) -> Option<&'static str> {
         .then_some("* and ? are no wildcards in a key; `holdfast find --name` takes patterns")
 }
 
+/// Prints why a bucket may lack objects of a past time, if the server's answer says so.
+pub fn warn_of_gaps(answer: &Value) {
+    // A command may list the same bucket several times.
+    static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let mut warnings: Vec<String> = serde_json::from_value(answer["warnings"].clone()).unwrap_or_default();
+    let mut warned = WARNED.lock().unwrap_or_else(PoisonError::into_inner);
+    warnings.retain(|warning| warned.insert(warning.clone()));
+    print_warnings(&warnings);
+}
+
 async fn page_at(
     rest: &RestClient,
     bucket: &str,
@@ -78,7 +93,9 @@ async fn page_at(
     at: Moment,
     after: Option<&str>,
 ) -> Result<ListPage, Failure> {
-    let page = rest.objects_at(bucket, keys, &at.rfc_3339(), after).await?.into_typed();
+    let answer = rest.objects_at(bucket, keys, &at.rfc_3339(), after).await?;
+    warn_of_gaps(answer.json());
+    let page = answer.into_typed();
     // Detects an earlier release by its missing version ids, because it ignores the time and lists the present.
     if page.objects.iter().any(|object| object.version_id.is_none()) {
         return Err(Failure::new(

@@ -22,6 +22,7 @@ use holdfast_terminal::progress::StatusBoard;
 use holdfast_text::escape::escape_control;
 use serde_json::{Value, json};
 
+use crate::commands::versions::past::warn_of_gaps;
 use crate::commands::versions::selection::{KeyTree, counted};
 
 /// The most changes that the preview of a rewind lists, so that it fits on a screen with the prompt below it.
@@ -30,7 +31,7 @@ const PREVIEW_LINES_MAX: u64 = 20;
 /// Make a folder of a versioned bucket what it was at an earlier time
 ///
 /// It shows what would change, and asks. It destroys nothing: earlier versions are copied on top, and newer
-/// objects get a delete marker. An object whose version of that time may have expired stays as it is.
+/// objects get a delete marker. An object whose version of that time may be gone stays as it is.
 #[derive(Args, Debug)]
 pub struct RewindArgs {
     /// An object, a folder or a bucket, as hf://BUCKET/KEY
@@ -63,7 +64,7 @@ struct Tally {
     deleted: u64,
     /// The size of the versions that are copied.
     bytes: u64,
-    /// How many objects stay unchanged, because their version at the target time may have expired.
+    /// How many objects stay unchanged, because their version at the target time may have expired or been overwritten.
     unknown: u64,
     /// Since when lifecycle rules keep old versions. Set only if the rewind's target time lies before that.
     kept_since: Option<String>,
@@ -97,7 +98,7 @@ impl Tally {
         }
         let failure = Failure::new(
             format!(
-                "{} could not be rewound, because versions of that time may have expired",
+                "{} could not be rewound, because versions of that time may have expired or been overwritten",
                 counted(self.unknown, "object")
             ),
             "list them with --dry-run; choose a later time, or restore a backup",
@@ -152,9 +153,10 @@ pub async fn run(args: RewindArgs, json: bool) -> Result<(), Failure> {
         ));
     }
     if planned.count() == 0 {
-        let text = match planned.kept_since {
-            None => format!("{uri} is as it was at {to}"),
-            Some(_) => format!("nothing of {uri} can be rewound to {to}"),
+        let text = if planned.kept_since.is_none() && planned.unknown == 0 {
+            format!("{uri} is as it was at {to}")
+        } else {
+            format!("nothing of {uri} can be rewound to {to}")
         };
         out.line(text, || planned.json(&args))?;
         out.finish()?;
@@ -196,6 +198,7 @@ impl Rewind<'_> {
             let mut after = None;
             loop {
                 let page = self.rest.rewind_page(bucket, keys, &to, after.as_deref()).await?;
+                warn_of_gaps(page.json());
                 let mut page = page.into_typed();
                 page.changes
                     .retain(|change| !self.args.keep_new || change.action != RewindAction::Delete);
@@ -222,7 +225,7 @@ impl Rewind<'_> {
             for key in &page.unknown[..room as usize] {
                 let key = escape_control(key);
                 note(format!(
-                    "left unchanged, because its version of that time may have expired: {key}"
+                    "left unchanged, because its version of that time was perhaps overwritten, or may have expired: {key}"
                 ));
             }
             tally.add_expired(page);

@@ -29,6 +29,7 @@ use tokio::time::Instant;
 use crate::access::audited::AuditedKey;
 use crate::attributes::Attributes;
 use crate::backend::Backend;
+use crate::backend::past_time::written_ms;
 use crate::backend::records::side_records::has_tag_entries;
 use crate::error::BackendResult;
 use crate::features::audit::audit_job_on_key;
@@ -70,15 +71,9 @@ impl Successor {
     }
 }
 
-/// The time from which a version ages. A tick that is later than the version's date shows that some clock was wrong. Once
-/// the tick has passed, that may be the clock which gave the date, so the later time counts (rule D1).
+/// The time from which a version ages. A clock that was behind must not make it older.
 pub(super) fn aging_since_ms(dot: Dot, modified_ms: u64) -> u64 {
-    let tick_ms = dot.tick.millis();
-    if tick_ms > modified_ms && !dot.is_imported() && tick_ms <= unix_ms() {
-        tick_ms
-    } else {
-        modified_ms
-    }
+    written_ms(dot, modified_ms, unix_ms())
 }
 
 /// Converts a listed version into the form that lifecycle rules evaluate.

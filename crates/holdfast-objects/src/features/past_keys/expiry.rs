@@ -34,15 +34,22 @@ pub(in crate::features) async fn watch_keys(backend: Arc<Backend>, mut changes: 
             }
         }
         report(&backend, &keys);
-        tokio::time::sleep(SEARCH_EVERY).await;
-        tokio::select! {
-            changed = changes.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(SEARCH_WITHIN), if !keys.is_empty() => {}
+        if !next_search(&mut changes, !keys.is_empty()).await {
+            return;
         }
     }
 }
 
-fn keys_with_views(backend: &Backend) -> Vec<(AccessKey, Arc<PastView>)> {
+/// Waits until the keys are to be searched again. Returns `false` if the server stops.
+pub(super) async fn next_search(changes: &mut watch::Receiver<()>, has_keys: bool) -> bool {
+    tokio::time::sleep(SEARCH_EVERY).await;
+    tokio::select! {
+        changed = changes.changed() => changed.is_ok(),
+        () = tokio::time::sleep(SEARCH_WITHIN), if has_keys => true,
+    }
+}
+
+pub(super) fn keys_with_views(backend: &Backend) -> Vec<(AccessKey, Arc<PastView>)> {
     let registry = backend.client.registry();
     let with_view = |key: &AccessKey| view_of(key).map(|view| (key.clone(), view));
     registry.access_keys().filter_map(with_view).collect()
@@ -52,7 +59,9 @@ async fn follow_rules(backend: &Backend, seen: &AccessKey, view: &PastView) -> B
     let Some(bucket) = backend.client.bucket(&view.bucket).await? else {
         return Ok(());
     };
-    let until_s = kept_until_ms(backend, &bucket, view).await?.map(|ms| ms / 1_000);
+    let until_s = kept_until_ms(backend, &bucket, &view.prefix, view.at_ms)
+        .await?
+        .map(|ms| ms / 1_000);
     let Some(until_s) = until_s.filter(|until_s| seen.expires_s.is_none_or(|expires_s| *until_s < expires_s)) else {
         return Ok(());
     };

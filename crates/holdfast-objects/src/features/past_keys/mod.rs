@@ -1,8 +1,8 @@
 //! Access keys that see one bucket as it was at a past time, so that unchanged S3 clients can read old data.
 //!
 //! The view is the key's boundary (`holdfast-s3/src/policy/past_view.rs`), and `access/past_views.rs` confines the key to
-//! it. This file admits new keys, `reads.rs` finds the versions of that time, and `expiry.rs` ends a key before lifecycle
-//! rules remove them.
+//! it. This file admits new keys, `reads.rs` finds the versions of that time, `expiry.rs` ends a key before lifecycle
+//! rules remove them, and `overwrites.rs` one whose versions were overwritten while versioning was suspended.
 //!
 //! **Invariant**: such a key pins nothing, so no job that destroys data needs to know of it.
 //!
@@ -10,6 +10,7 @@
 //! gave them. Tags, ACLs and locks are amended in place, so the key sees today's.
 
 pub(super) mod expiry;
+pub(super) mod overwrites;
 pub(super) mod reads;
 
 pub use expiry::PAST_KEY_EXPIRING;
@@ -49,7 +50,7 @@ pub async fn admit(backend: &Backend, creator: &Caller, key: &mut AccessKey) -> 
     if let Some((why, what_to_do)) = obstacle(backend, &bucket, &view).await? {
         return Err(RequestError::conflict("no_such_past", why, what_to_do));
     }
-    if let Some(until_ms) = kept_until_ms(backend, &bucket, &view).await? {
+    if let Some(until_ms) = kept_until_ms(backend, &bucket, &view.prefix, view.at_ms).await? {
         expire_by(key, until_ms / 1_000);
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! Answers gets and listings as of a past time, from the listing of versions.
 //!
-//! A version exists at that time if it is not dated later. The highest-ranked one of a key is its current version then.
+//! [`PastTime`] decides which versions existed at that time. The highest-ranked one of a key is its current version then.
 //!
 //! **Weak**: the versions that were written since are listed and skipped, so reads get slower with their number.
 
@@ -9,11 +9,11 @@ use std::time::Duration;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::request::{GetOutcome, List, ListOutcome, ListScope, Listed, PageEntry, WantedBodies};
-use holdfast_node::clock::shown_date_ms;
-use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use tokio::time::Instant;
 
+use crate::backend::Backend;
+use crate::backend::past_time::PastTime;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
 use crate::storage::listing::{
@@ -34,7 +34,7 @@ pub(in crate::features) async fn read(
 ) -> BackendResult<GetOutcome> {
     // Most keys have not changed since, and need only this read.
     let got = record.read(r, bodies).await?;
-    if is_not_newer(&got, at_ms) {
+    if is_not_newer(record, &got.record, at_ms).await? {
         return Ok(got);
     }
     if record.version.is_none()
@@ -42,7 +42,7 @@ pub(in crate::features) async fn read(
     {
         let old = record.at(Some(version)).read(r, bodies).await?;
         // A write replaces the null version if versioning was suspended after the listing.
-        if is_not_newer(&old, at_ms) {
+        if is_not_newer(record, &old.record, at_ms).await? {
             return Ok(old);
         }
     }
@@ -54,20 +54,19 @@ pub(in crate::features) async fn read(
     })
 }
 
-fn is_not_newer(got: &GetOutcome, at_ms: u64) -> bool {
-    got.record
-        .shown()
-        .is_none_or(|shown| shown_date_ms(shown.modified_ms()) <= at_ms)
+async fn is_not_newer(of: RecordRef<'_>, record: &Record, at_ms: u64) -> BackendResult<bool> {
+    let Some((rank, shown)) = record.rank().zip(record.shown()) else {
+        return Ok(true);
+    };
+    let time = PastTime::new(of.backend, of.bucket.settings, at_ms);
+    Ok(time.includes(of.key, rank, shown.modified_ms()).await?)
 }
 
 /// Whether a confirmed read shows that the object, or its named version, did not exist at `at_ms` (rule J1).
 pub(in crate::features) async fn is_absent(record: RecordRef<'_>, at_ms: u64) -> BackendResult<bool> {
     if record.version.is_some() {
         let read = record.read_confirmed(WantedBodies::None).await?;
-        return Ok(read
-            .record
-            .visible()
-            .is_none_or(|it| shown_date_ms(it.modified_ms()) > at_ms));
+        return Ok(read.record.visible().is_none() || !is_not_newer(record, &read.record, at_ms).await?);
     }
     let current = current_at(record, at_ms, Evidence::Confirmed).await?;
     Ok(current.is_none_or(|(_, is_marker)| is_marker))
@@ -82,6 +81,7 @@ enum Evidence {
 /// The version of a key that was current at `at_ms`, and whether it is a delete marker.
 async fn current_at(record: RecordRef<'_>, at_ms: u64, evidence: Evidence) -> BackendResult<Option<(VersionId, bool)>> {
     let (client, bucket) = (&record.backend.client, record.bucket);
+    let time = PastTime::new(record.backend, bucket.settings, at_ms);
     let (mut next, mut count_max) = (Some(VersionPosition::default()), SINGLE_KEY_ENTRIES);
     while let Some(after) = next {
         let query = VersionQuery {
@@ -95,11 +95,10 @@ async fn current_at(record: RecordRef<'_>, at_ms: u64, evidence: Evidence) -> Ba
             Evidence::Confirmed => confirmed_page_of_versions(client, bucket, query).await?,
         };
         let page = page.of_key(record.key);
-        if let Some(listed) = page
-            .versions()
-            .find(|listed| shown_date_ms(listed.modified_ms) <= at_ms)
-        {
-            return Ok(Some((listed.version, listed.is_marker)));
+        for listed in page.versions() {
+            if time.includes(listed.key, listed.rank, listed.modified_ms).await? {
+                return Ok(Some((listed.version, listed.is_marker)));
+            }
         }
         (next, count_max) = (page.next, PAGE_ENTRIES_MAX);
     }
@@ -107,9 +106,9 @@ async fn current_at(record: RecordRef<'_>, at_ms: u64, evidence: Evidence) -> Ba
 }
 
 /// Answers a listing of objects or of versions as the cluster would have at `at_ms`.
-pub(in crate::features) async fn list(client: &ClusterClient, wanted: List, at_ms: u64) -> BackendResult<ListOutcome> {
+pub(in crate::features) async fn list(backend: &Backend, wanted: List, at_ms: u64) -> BackendResult<ListOutcome> {
     let deadline = wanted.scope.allows_short_page.then(|| Instant::now() + PAGE_WITHIN);
-    let mut walk = VersionWalk::new(client, wanted.clone(), at_ms);
+    let mut walk = VersionWalk::new(backend, wanted.clone(), at_ms);
     let (mut page, mut passed) = (ListOutcome::default(), wanted.after.clone());
     while let Some(entry) = walk.next().await? {
         // A late page ends only between two keys, and only beyond its start, so that the next one makes progress.
@@ -121,8 +120,8 @@ pub(in crate::features) async fn list(client: &ClusterClient, wanted: List, at_m
         }
         name_of(&entry).clone_into(&mut passed);
         let is_shown = match &entry {
-            PageEntry::CommonPrefix(folder) => has_existed(client, &wanted, folder, at_ms).await?,
-            PageEntry::Object { .. } => walk.shows(&entry),
+            PageEntry::CommonPrefix(folder) => has_existed(backend, &wanted, folder, at_ms).await?,
+            PageEntry::Object { .. } => walk.shows(&entry).await?,
         };
         page.entries.extend(is_shown.then_some(entry));
     }
@@ -138,7 +137,7 @@ fn name_of(entry: &PageEntry) -> &str {
 }
 
 /// Whether the listing `wanted` would have had an entry inside a folder at `at_ms`.
-async fn has_existed(client: &ClusterClient, wanted: &List, folder: &str, at_ms: u64) -> BackendResult<bool> {
+async fn has_existed(backend: &Backend, wanted: &List, folder: &str, at_ms: u64) -> BackendResult<bool> {
     let inside = List {
         prefix: folder.to_owned(),
         delimiter: String::new(),
@@ -150,12 +149,13 @@ async fn has_existed(client: &ClusterClient, wanted: &List, folder: &str, at_ms:
         },
         ..*wanted
     };
-    let mut walk = VersionWalk::new(client, inside, at_ms);
+    let mut walk = VersionWalk::new(backend, inside, at_ms);
     for _ in 0..FOLDER_VERSIONS_MAX {
-        match walk.next().await? {
-            None => return Ok(false),
-            Some(entry) if walk.shows(&entry) => break,
-            Some(_) => {}
+        let Some(entry) = walk.next().await? else {
+            return Ok(false);
+        };
+        if walk.shows(&entry).await? {
+            break;
         }
     }
     Ok(true)
@@ -163,12 +163,12 @@ async fn has_existed(client: &ClusterClient, wanted: &List, folder: &str, at_ms:
 
 /// Goes through today's versions and common prefixes within a listing, page by page.
 struct VersionWalk<'a> {
-    client: &'a ClusterClient,
+    backend: &'a Backend,
     /// The request for the next page.
     list: List,
     has_more: bool,
     unread: std::vec::IntoIter<PageEntry>,
-    at_ms: u64,
+    time: PastTime<'a>,
     /// Whether the listing is one of objects, which shows only the current version of a key, and no marker.
     lists_objects: bool,
     /// In a listing of objects, the last key whose version of that time has been found.
@@ -177,7 +177,7 @@ struct VersionWalk<'a> {
 }
 
 impl<'a> VersionWalk<'a> {
-    fn new(client: &'a ClusterClient, mut list: List, at_ms: u64) -> Self {
+    fn new(backend: &'a Backend, mut list: List, at_ms: u64) -> Self {
         let lists_objects = list.what == Listed::Objects;
         if lists_objects {
             list.what = Listed::Versions { below: None };
@@ -185,11 +185,11 @@ impl<'a> VersionWalk<'a> {
         list.count_max = list.count_max.max(SINGLE_KEY_ENTRIES);
         list.scope = ListScope::default();
         Self {
-            client,
+            backend,
+            time: PastTime::new(backend, list.settings, at_ms),
             list,
             has_more: true,
             unread: Vec::new().into_iter(),
-            at_ms,
             lists_objects,
             resolved_key: None,
             by_stand_ins: false,
@@ -202,7 +202,7 @@ impl<'a> VersionWalk<'a> {
                 // Skips the key's remaining versions, which are older than the one that was found.
                 self.list.what = Listed::Versions { below: None };
             }
-            let page = self.client.list(self.list.clone()).await?;
+            let page = self.backend.client.list(self.list.clone()).await?;
             self.has_more = self.list.continue_after(&page);
             self.list.count_max = PAGE_ENTRIES_MAX;
             self.by_stand_ins |= page.by_stand_ins;
@@ -212,23 +212,20 @@ impl<'a> VersionWalk<'a> {
     }
 
     /// Whether the listing shows this version. It must be asked about each version, in their order.
-    fn shows(&mut self, entry: &PageEntry) -> bool {
+    async fn shows(&mut self, entry: &PageEntry) -> BackendResult<bool> {
         let PageEntry::Object { key, record } = entry else {
-            return false;
+            return Ok(false);
         };
-        if record
-            .shown()
-            .is_none_or(|shown| shown_date_ms(shown.modified_ms()) > self.at_ms)
-        {
-            return false;
+        let Some((rank, shown)) = record.rank().zip(record.shown()) else {
+            return Ok(false);
+        };
+        if self.resolved_key.as_ref() == Some(key) || !self.time.includes(key, rank, shown.modified_ms()).await? {
+            return Ok(false);
         }
         if !self.lists_objects {
-            return true;
+            return Ok(true);
         }
-        let is_current = self.resolved_key.as_ref() != Some(key);
-        if is_current {
-            self.resolved_key = Some(key.clone());
-        }
-        is_current && record.is_visible()
+        self.resolved_key = Some(key.clone());
+        Ok(record.is_visible())
     }
 }
