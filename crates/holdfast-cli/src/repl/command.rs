@@ -1,5 +1,6 @@
 //! The commands of the shell: their names, arguments and help.
 
+use holdfast_s3::admin::slips::close_word;
 use holdfast_terminal::failure::Failure;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -256,20 +257,12 @@ pub const COMMANDS: &[CommandInfo] = &[
 pub fn find(name: &str) -> Result<&'static CommandInfo, Failure> {
     let wanted = if name == "exit" { "quit" } else { name };
     COMMANDS.iter().find(|entry| entry.name == wanted).ok_or_else(|| {
-        let advice = match nearest(name) {
+        let advice = match close_word(name, COMMANDS.iter().map(|entry| entry.name)) {
             Some(nearest) => format!("did you mean `{nearest}`? `help` lists all commands"),
             None => "`help` lists all commands".to_owned(),
         };
         Failure::usage(format!("there is no command `{name}`"), advice)
     })
-}
-
-/// The command that the user probably meant.
-fn nearest(name: &str) -> Option<&'static str> {
-    let likeness = |entry: &CommandInfo| strsim::jaro_winkler(entry.name, &name.to_lowercase());
-    let likely = COMMANDS.iter().filter(|entry| likeness(entry) > 0.75);
-    let best = likely.max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
-    best.map(|entry| entry.name)
 }
 
 impl CommandInfo {

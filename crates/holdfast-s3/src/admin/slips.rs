@@ -7,6 +7,11 @@ use crate::model::addresses::path_in;
 
 /// Longer input is cut before it is compared with all known words, because that would only cost time.
 const WORD_CHARS_MAX: usize = 200;
+/// A shorter word begins too many others, and one edit turns it into another, such as `mv` into `mb`.
+const WORD_CHARS_MIN: usize = 3;
+/// A misspelling may have one edit for each four of its characters. An edit inserts, deletes or replaces a character,
+/// or swaps two neighbours (Damerau-Levenshtein distance).
+const CHARS_PER_EDIT: usize = 4;
 
 const PREFIX_START: &str = "the prefix \"";
 const UNKNOWN: &str = " does not exist; ";
@@ -47,10 +52,45 @@ pub fn is_slip(warning: &str) -> bool {
     warning.starts_with(PREFIX_START) || after_name().is_some_and(|rest| rest.starts_with(UNKNOWN))
 }
 
-/// The known word of which `word` is probably a misspelling.
+/// The known word that was most probably meant by `word`.
 pub fn close_word<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    close_words(word, known).first().copied()
+}
+
+/// The known words that begin with `word`, or that it misspells slightly, nearest first. Case is ignored.
+///
+/// Every "did you mean" for a word follows this rule. It is strict, because no suggestion is better than a wrong one.
+pub fn close_words<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let word: String = word.to_lowercase().chars().take(WORD_CHARS_MAX).collect();
-    let distance = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &word);
-    let (distance, nearest) = known.into_iter().map(|known| (distance(known), known)).min()?;
-    (distance <= word.len().div_ceil(3)).then_some(nearest)
+    let chars = word.chars().count();
+    let if_close = |known: &'a str| {
+        let lower = known.to_lowercase();
+        let edits = strsim::damerau_levenshtein(&lower, &word);
+        let is_similar = lower.starts_with(&word) || edits <= (chars / CHARS_PER_EDIT).max(1);
+        (edits == 0 || (chars >= WORD_CHARS_MIN && is_similar)).then_some((edits, known))
+    };
+    let mut close = Vec::from_iter(known.into_iter().filter_map(if_close));
+    close.sort_unstable();
+    close.into_iter().map(|(_, known)| known).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_word_is_close_to_its_completions_and_to_slight_misspellings() {
+        let known = ["mb", "lock", "status", "stat", "versioning"];
+        for (word, close) in [
+            ("MB", &["mb"][..]),
+            ("sta", &["stat", "status"]),
+            ("stauts", &["status"]),
+            ("verisonning", &["versioning"]),
+            ("mv", &[]),
+            ("unlock", &[]),
+            ("", &[]),
+        ] {
+            assert_eq!(close_words(word, known), close, "{word}");
+        }
+    }
 }

@@ -4,11 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Command;
+use holdfast_s3::admin::slips::close_word;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::flags::is_empty_variable;
 use holdfast_terminal::local_node::has_token_flag;
 
 use crate::config::NodeSettings;
+
+const PREFIX: &str = "HOLDFAST_";
 
 /// The variable that marks a test cluster's shell. Only the environment file of `holdfast dev` sets it.
 const DEV_VARIABLE: &str = "HOLDFAST_PIDS";
@@ -42,17 +45,15 @@ pub fn unknown_variables(program: &Command) -> Vec<String> {
     let mut known = BTreeSet::from([DEV_VARIABLE.to_owned()]);
     collect_variables(program, &mut known);
     let warning = |name: String| {
-        let nearest = known
-            .iter()
-            .map(|known| (strsim::damerau_levenshtein(known, &name), known))
-            .min();
-        let advice = match nearest {
-            Some((..=3, nearest)) => format!("did you mean {nearest}?"),
-            _ => "`holdfast server --help` lists all settings".to_owned(),
+        // The common prefix is left out, because a longer word may have more mistakes.
+        let endings = known.iter().filter_map(|known| known.strip_prefix(PREFIX));
+        let advice = match close_word(&name[PREFIX.len()..], endings) {
+            Some(nearest) => format!("did you mean {PREFIX}{nearest}?"),
+            None => "`holdfast server --help` lists all settings".to_owned(),
         };
         format!("the variable {name} is unknown and has no effect: {advice}")
     };
-    variables("HOLDFAST_")
+    variables(PREFIX)
         .into_keys()
         .filter(|name| !known.contains(name))
         .map(warning)
@@ -92,27 +93,28 @@ pub fn check_empty_variables(
     }
 }
 
-/// A warning if an empty variable, taken as unset, leaves the master key on the disks that it should protect.
-pub fn empty_master_key_warning(settings: &NodeSettings) -> Option<String> {
-    let names = ["HOLDFAST_MASTER_KEY_FILE", "HOLDFAST_MASTER_KEY_VAULT"];
-    let name = names.into_iter().find(|name| is_empty_variable(name))?;
-    (settings.master_key_file.is_none() && settings.master_key_vault.is_none()).then(|| {
-        format!(
-            "the variable {name} is empty and counts as unset, so this server has no master key from outside the \
-             cluster's own disks: give it a value, or remove it"
-        )
-    })
-}
-
-/// A warning if an empty variable, taken as unset, leaves the server without TLS.
-pub fn empty_tls_warning(settings: &NodeSettings) -> Option<String> {
-    let names = ["HOLDFAST_TLS_CERT", "HOLDFAST_TLS_AUTO"];
-    let name = names.into_iter().find(|name| is_empty_variable(name))?;
-    (settings.tls_cert.is_none() && settings.tls_auto.is_none()).then(|| {
-        format!(
-            "the variable {name} is empty and counts as unset, so this server has no TLS: give it a value, or remove it"
-        )
-    })
+/// A warning for each protection that the server lacks because an empty variable is taken as unset.
+pub fn empty_variable_warnings(settings: &NodeSettings) -> Vec<String> {
+    let protections = [
+        (
+            "master key from outside the cluster's own disks",
+            ["HOLDFAST_MASTER_KEY_FILE", "HOLDFAST_MASTER_KEY_VAULT"],
+            settings.master_key_file.is_some() || settings.master_key_vault.is_some(),
+        ),
+        (
+            "TLS",
+            ["HOLDFAST_TLS_CERT", "HOLDFAST_TLS_AUTO"],
+            settings.tls_cert.is_some() || settings.tls_auto.is_some(),
+        ),
+    ];
+    let warnings = protections.into_iter().filter_map(|(protection, names, is_set)| {
+        let name = names.into_iter().find(|name| !is_set && is_empty_variable(name))?;
+        Some(format!(
+            "the variable {name} is empty and counts as unset, so this server has no {protection}: give it a value, or \
+             remove it"
+        ))
+    });
+    warnings.collect()
 }
 
 fn collect_variables(command: &Command, names: &mut BTreeSet<String>) {

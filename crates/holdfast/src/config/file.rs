@@ -1,8 +1,10 @@
 //! Reads the configuration file, and names the line and key of a mistake in it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Arg, Args, Command};
+use holdfast_s3::admin::slips::close_word;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::input::flags::{path_argument, takes_path};
 use serde::Deserialize;
@@ -95,17 +97,16 @@ fn read_as_flag(flag: &Arg, value: &mut Spanned<DeValue<'_>>) -> Result<(), Stri
 
 /// Suggests the key that is nearest to an unknown one. People also write the name of its flag or its variable.
 fn unknown_key(key: &str, flags: &Command) -> String {
-    const EDITS_MAX: usize = 2;
     let plain = key.to_ascii_lowercase().replace('-', "_");
     let plain = plain.trim_start_matches('_').trim_start_matches("holdfast_");
-    let edits = |flag: &Arg| {
-        let names = [flag.get_id().as_str(), flag.get_long().unwrap_or_default()];
-        let [of_key, of_flag] = names.map(|name| strsim::damerau_levenshtein(plain, &name.replace('-', "_")));
-        of_key.min(of_flag)
-    };
-    match flags.get_arguments().min_by_key(|flag| edits(flag)) {
-        Some(flag) if edits(flag) <= EDITS_MAX => format!("unknown key `{key}`; did you mean {}?", flag.get_id()),
-        _ => format!("unknown key `{key}`"),
+    let mut keys_by_spelling = BTreeMap::new();
+    for flag in flags.get_arguments() {
+        let id = flag.get_id().as_str();
+        keys_by_spelling.extend([id, flag.get_long().unwrap_or(id)].map(|name| (name.replace('-', "_"), id)));
+    }
+    match close_word(plain, keys_by_spelling.keys().map(String::as_str)) {
+        Some(nearest) => format!("unknown key `{key}`; did you mean {}?", keys_by_spelling[nearest]),
+        None => format!("unknown key `{key}`"),
     }
 }
 

@@ -29,8 +29,7 @@ impl NodeSettings {
             ));
         }
         vault::check_ca(&self)?;
-        warnings.extend(environment::empty_master_key_warning(&self));
-        warnings.extend(environment::empty_tls_warning(&self));
+        warnings.extend(environment::empty_variable_warnings(&self));
         let read_later = [
             &self.token_file,
             &self.cluster_secret_file,

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::types::identity::{ALLOWS, AccessExplanation, AccessQuestion, AccessStep, DENIES};
+use holdfast_s3::admin::slips::close_word;
 use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::policy::{action_named, action_names, is_on_object};
 use holdfast_terminal::connection::RestArgs;
@@ -21,7 +22,7 @@ use crate::commands::access::release::or_too_old;
 const ANONYMOUS: &str = "anonymous";
 /// The only S3 action that names no bucket.
 const LIST_BUCKETS: &str = "ListAllMyBuckets";
-/// The longest name of an S3 action. Longer input is cut, because comparing it with all names would only cost time.
+/// The longest name of an S3 action. Longer input is cut.
 const ACTION_CHARS_MAX: usize = 64;
 
 /// Explain why a request is allowed or refused, without making it
@@ -80,10 +81,9 @@ fn action_in(text: &str) -> Result<&'static str, Failure> {
     let lower: String = text.trim().to_lowercase().chars().take(ACTION_CHARS_MAX).collect();
     let name = lower.strip_prefix("s3:").unwrap_or(&lower);
     action_named(name).ok_or_else(|| {
-        let distance = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), name);
-        let advice = match action_names().map(|known| (distance(known), known)).min() {
-            Some((distance, nearest)) if distance <= name.len().div_ceil(3) => format!("did you mean {nearest}?"),
-            _ => "name one action, such as GetObject, PutObject, DeleteObject or ListBucket".to_owned(),
+        let advice = match close_word(name, action_names()) {
+            Some(nearest) => format!("did you mean {nearest}?"),
+            None => "name one action, such as GetObject, PutObject, DeleteObject or ListBucket".to_owned(),
         };
         Failure::usage(format!("there is no action {text:.ACTION_CHARS_MAX$}"), advice)
     })

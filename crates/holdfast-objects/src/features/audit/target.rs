@@ -155,7 +155,8 @@ async fn late_since_ms(backend: &Backend) -> BackendResult<Option<u64>> {
     Ok(since_ms.filter(|since_ms| since_ms + LATE_AFTER_MS <= unix_ms()))
 }
 
-/// When the oldest record was taken that is late for this webhook. `None` if none is, or the log has another target.
+/// The time of the oldest audit record that waits for delivery to `webhook`, in Unix milliseconds. `None` if no record
+/// has waited for `LATE_AFTER_MS` yet, or if the audit log is not sent to this webhook.
 pub async fn late_for_webhook_since_ms(backend: &Backend, webhook: &str) -> BackendResult<Option<u64>> {
     match AuditSetting::read(backend).await?.target {
         Some(AuditTarget::Webhook { name }) if name == webhook => late_since_ms(backend).await,

@@ -8,6 +8,7 @@ use std::ffi::OsString;
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use holdfast_s3::admin::slips::{close_word, close_words};
 
 /// Commands that people know from other tools, separated by commas, each with a tip on what to write instead.
 #[rustfmt::skip]
@@ -90,7 +91,7 @@ pub fn improve(mut error: clap::Error, root: &mut Command, words: &[OsString]) -
             if let Some(tip) = by_hand(&path, flag) {
                 tips = vec![tip];
             } else if let [_, Some(ContextValue::String(other))] = similar
-                && is_slip(flag.trim_start_matches('-'), other.trim_start_matches('-'))
+                && close_word(flag.trim_start_matches('-'), [other.trim_start_matches('-')]).is_some()
             {
                 tips.push(format!("did you mean {other}?"));
             }
@@ -164,7 +165,7 @@ fn for_command(path: &str, command: &Command, word: &str) -> Option<String> {
             meant.extend(outer.map(|outer| format!("{} {word}", outer.get_name())));
         }
         if meant.is_empty() {
-            meant.extend(names().filter(|name| is_slip(word, name)).map(str::to_owned));
+            meant.extend(close_words(word, names()).into_iter().map(str::to_owned));
         }
         let meant = Vec::from_iter(meant.iter().map(|name| format!("`holdfast {path}{name}`")));
         (!meant.is_empty()).then(|| format!("did you mean {}?", meant.join(" or ")))
@@ -173,19 +174,6 @@ fn for_command(path: &str, command: &Command, word: &str) -> Option<String> {
 
 fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
     (command.get_subcommands()).filter(|inner| !inner.is_hide_set() && inner.get_name() != "help")
-}
-
-/// Whether `typed` is the beginning of `name`, or differs from it by a slip of the fingers.
-fn is_slip(typed: &str, name: &str) -> bool {
-    /// A shorter beginning fits too many names.
-    const BEGINNING_LETTERS_MIN: usize = 3;
-    /// A word may have one slip, and a further one for each so many letters.
-    const LETTERS_PER_SLIP: usize = 8;
-    let typed = typed.to_ascii_lowercase();
-    let slips = strsim::damerau_levenshtein(&typed, name);
-    // One slip turns a word of two letters into another command, such as `mv` into `mb`.
-    let is_long = typed.len() >= BEGINNING_LETTERS_MIN;
-    slips == 0 || (is_long && (name.starts_with(&typed) || slips <= 1 + typed.len() / LETTERS_PER_SLIP))
 }
 
 #[cfg(test)]
