@@ -66,7 +66,7 @@ def test_each_source_of_settings_expands_a_tilde_or_refuses_it(servers):
         (servers.run("minio", "server", "--check", *servers.ports, variables=minio), "volume"),
     ]:
         assert f"{home}/{path}" in done.stdout, done.stdout
-    for done in (check(servers, 'data = "~ada/store"'), check(servers, "", "--data=~ada/store"), check(servers, HOLDFAST_DATA="~ada")):
+    for done in (check(servers, 'data = "~root/store"'), check(servers, "", "--data=~root/store"), check(servers, HOLDFAST_DATA="~root")):
         assert done.returncode == 2 and "write the full path" in done.stdout, done.stdout
 
 

@@ -5,6 +5,8 @@
 //!
 //! **Invariant:** a path that exists as it is written keeps its meaning, because earlier releases took every path
 //! literally, and a store may lie there.
+//!
+//! **Weak**: `~NAME` is taken literally if only a directory service such as LDAP knows the user.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -18,7 +20,7 @@ pub struct LocalPath(PathBuf);
 pub enum TildeError {
     /// The path begins with `~`, and this user has no home directory.
     NoHome(PathBuf),
-    /// The path begins with `~NAME`.
+    /// The path begins with `~NAME`, and NAME is a user of this machine.
     NamedUser(PathBuf),
 }
 
@@ -26,7 +28,7 @@ impl LocalPath {
     /// Replaces a leading `~` by the home directory, unless the path exists as it is written.
     ///
     /// # Errors
-    /// When the home directory is unknown, or the path begins with `~NAME`.
+    /// When the home directory is unknown, or the path begins with `~NAME` for a user of this machine.
     pub fn parse(written: impl AsRef<Path>) -> Result<Self, TildeError> {
         let written = written.as_ref();
         let mut components = written.components();
@@ -34,19 +36,16 @@ impl LocalPath {
         let Some(user) = first.and_then(|first| first.strip_prefix('~')) else {
             return Ok(Self(written.to_owned()));
         };
-        // Names such as `~$report.docx` and `~draft.tmp` are ordinary files.
-        if !user.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c)) {
-            return Ok(Self(written.to_owned()));
-        }
         // The prefix `./` keeps the path literal in a command that is printed for a shell.
         if written.symlink_metadata().is_ok() {
             return Ok(Self(Path::new(".").join(written)));
         }
         if !user.is_empty() {
-            return match Path::new(&format!("~{user}")).symlink_metadata() {
-                Ok(_) => Ok(Self(Path::new(".").join(written))),
-                Err(_) => Err(TildeError::NamedUser(written.to_owned())),
-            };
+            // As in a shell, `~tmp` and `~$report.docx` are ordinary names unless a user is called so.
+            if is_local_user(user) && Path::new(&format!("~{user}")).symlink_metadata().is_err() {
+                return Err(TildeError::NamedUser(written.to_owned()));
+            }
+            return Ok(Self(Path::new(".").join(written)));
         }
         let text = written.as_os_str().as_encoded_bytes();
         // A store may lie in `./~/d1` for `~/d{1..4}`. The caller that expands the braces parses each directory again.
@@ -68,6 +67,11 @@ impl LocalPath {
     pub fn is_in_tilde_folder(path: &Path) -> bool {
         path.starts_with("./~")
     }
+}
+
+fn is_local_user(name: &str) -> bool {
+    let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    users.lines().any(|line| line.split(':').next() == Some(name))
 }
 
 impl From<LocalPath> for PathBuf {
