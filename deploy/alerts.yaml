@@ -312,6 +312,12 @@ groups:
         annotations:
           summary: "records are missing in the audit log, or in the access log of a bucket"
           do: "`holdfast audit status` names the client or the bucket"
+      - alert: HoldfastLogDropped
+        expr: increase(holdfast_log_dropped_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has dropped lines of its log"
+          do: "check the program or the disk that takes its standard error, or log less with --log"
       - alert: HoldfastReplicationBehind
         expr: max by (job) (holdfast_health_finding{kind="replication_behind"}) == 1
         for: 15m
@@ -320,12 +326,12 @@ groups:
           summary: "the target of a replicated bucket lacks writes, which a disaster would lose"
           do: "`holdfast replication status` has the bucket, the lag and the cause"
       - alert: HoldfastPolicyUnenforced
-        expr: max by (job) (holdfast_health_finding{kind="policy_unenforced"}) == 1
+        expr: max by (job) (holdfast_health_finding{kind=~"policy_unenforced|session_policy_unenforced"}) == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "a stored policy has a statement that cannot be enforced"
-          do: "`holdfast cluster status` names the policy; set it again without that statement"
+          summary: "a policy has a statement that cannot be enforced"
+          do: "`holdfast cluster status` names the policy, or the client that sends it to STS; remove that statement"
       - alert: HoldfastPastKeyExpiring
         expr: max by (job) (holdfast_health_finding{kind="past_key_expiring"}) == 1
         for: 15m

@@ -174,7 +174,7 @@ def test_each_mistake_is_named_before_anything_changes(site):
         ('[keys.new]\nrights = ["read"]\nbuckets = []', "keys.new", "buckets is empty"),
         ('[keys.new]\nbuckets = ["first"]', "line 3", "add rights"),
         ('[keys.app]\nid = "app-id"\nexpires = "2401-01-01T00:00:00Z"', "line 4", "fixed at creation"),
-        ('[roles.r]\nrights = ["read"]\ntrust = ["key:app"]', "line 4", "by its `id`"),
+        ('[roles.r]\nrights = ["read"]\ntrust = ["key:app"]', "line 4", "write key:app-id"),
     ]:
         done = apply(site, f"[buckets.first]\n{wrong}\n", check=False)
         assert done.returncode == 2 and "declared.toml, " in done.stderr, wrong

@@ -9,7 +9,7 @@ import requests
 from backups.past import BUCKET, SHORT_DAYS, key_at, moment, versioned_bucket
 from botocore.exceptions import ClientError
 from fixtures.cluster import until
-from identity.rest_calls import client_of
+from identity.rest_calls import client_of, send
 
 pytestmark = pytest.mark.cluster(nodes=1, settings=SHORT_DAYS)
 
@@ -76,6 +76,52 @@ def test_a_name_never_selects_the_wrong_key(site, run):
     run("key disable chosen-id")
     states = {key_id: key["state"] for key_id, key in listed(site).items()}
     assert states["chosen-id"] == "disabled" and {states[key_id] for key_id in (*twins, nameless, namesake)} == {"enabled"}
+
+
+def test_the_id_of_a_deleted_key_never_selects_its_namesake(site, run):
+    """A script that ran `key delete ID` twice deleted a second key, whose name was that id."""
+    new_key(site, "old", access_key_id="chosen-id", secret_access_key="a long enough secret")
+    namesake = new_key(site, "chosen-id")
+    run("key delete chosen-id")
+    for command in ("delete", "disable", "rights"):
+        again = run(f"key {command} chosen-id", check=False)
+        assert again.returncode == 3 and namesake in again.stderr, command
+    declared = '[roles.job]\nrights = ["read"]\ntrust = ["key:chosen-id"]'
+    assert run("apply -y -", input=declared, check=False).returncode == 2
+    assert listed(site)[namesake]["state"] == "enabled"
+
+    tenant = site.rest("POST", "/v1/keys", {"user": "red", "name": "chosen-id"})
+    assert "deleted_ids" not in send(site, tenant, "GET", "keys").json(), "a tenant learns no id of others"
+    own = {"AWS_ACCESS_KEY_ID": tenant["access_key_id"], "AWS_SECRET_ACCESS_KEY": tenant["secret_access_key"], "HOLDFAST_ADMIN_TOKEN": ""}
+    new_key(site, "old", user="red", access_key_id="reds-id", secret_access_key="a long enough secret")
+    new_key(site, "reds-id", user="red")
+    assert [run("key delete reds-id", check=False, **own).returncode for _ in range(2)] == [0, 3]
+
+
+def test_apply_takes_the_names_of_trusted_keys(site, run):
+    """`role set --trust key:app` worked, but `apply` demanded an id, which a key of the same file does not have yet."""
+    older, of_tenant = new_key(site, "older"), new_key(site, "theirs", user="red")
+    role = '[roles.job]\nrights = ["read"]\ntrust = '
+    declared = f'[keys.app]\n{role}["key:app", "key:older", "key:{older}", "arn:aws:iam:::user/red"]'
+    apply(site, declared, "--yes")
+    [app] = [key_id for key_id, key in listed(site).items() if key["name"] == "app"]
+    assert sorted(site.result("role", "list")["trusts"]) == sorted([f"key:{app}", f"key:{older}", "user:red"])
+    apply(site, declared, "--check")
+
+    twin = new_key(site, "older")
+    for name, advice in [("older", twin), ("theirs", of_tenant), ("absent", "declare [keys.absent]")]:
+        refused = run("apply -y -", input=f'{role}["key:{name}"]', check=False)
+        assert refused.returncode == 2 and advice in refused.stderr, name
+    apply(site, f'[keys.theirs]\nuser = "red"\n{role}["key:theirs"]', "--yes")
+    assert site.result("role", "list")["trusts"] == [f"key:{of_tenant}"]
+
+
+def test_a_tilde_before_no_user_is_part_of_a_name(site, run):
+    """`cp hf://photos/web/a ~tmp` was refused, although a shell and release 0.5.0 take that for a file."""
+    for written, made in [("~tmp", "~tmp"), ("~folder/", "~folder/a"), ("~$report.docx", "~$report.docx")]:
+        run(f"cp hf://photos/web/a {written}")
+        assert (site.work / made).read_text() == "kelp"
+    assert run("cp hf://photos/web/a ~root/a", check=False).returncode == 2
 
 
 def test_a_key_with_all_rights_says_so_and_the_list_shows_rights_by_name(site, run):

@@ -64,6 +64,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastEventQueueFull": (found("event_queue_full"), 20),
     "HoldfastAuditFailing": (found("audit_failing"), 20),
     "HoldfastAuditDropped": ({"holdfast_audit_dropped_total": "0+1"}, 20),
+    "HoldfastLogDropped": ({"holdfast_log_dropped_total": "0+1"}, 20),
     "HoldfastReplicationBehind": (found("replication_behind"), 20),
     "HoldfastPolicyUnenforced": (found("policy_unenforced"), 20),
     "HoldfastPastKeyExpiring": (found("past_key_expiring"), 20),

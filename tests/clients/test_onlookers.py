@@ -121,6 +121,27 @@ def test_each_line_arrives_whole_or_is_counted(servers, pipe):
     assert 0 < sent - sum("kkk" in line.get("path", "") for line in lines) <= reported
 
 
+def test_dropped_lines_are_a_finding(servers):
+    """Only a counter showed that a log had gaps, and the warning about them went into that same log."""
+    reader, writer = os.pipe()
+    servers.cleanup.callback(os.close, reader)
+    process = servers.launch("server", "--data=data", *servers.ports, "--log=access=info", variables=KEYS, output=writer)
+    os.close(writer)
+    servers.wait_until_ready(process)
+
+    def findings():
+        variables = {"HOLDFAST_REST_ENDPOINT": servers.rest, "HOLDFAST_ADMIN_TOKEN": ADMIN_TOKEN}
+        return servers.run("cluster", "status", "--json", variables=variables).stdout
+
+    assert "log_dropped" not in findings()
+    # A write to a pipe without a reader fails, which drops lines at once. A full queue takes thousands of requests.
+    with open(os.devnull) as nothing:
+        os.dup2(nothing.fileno(), reader)
+    assert ask(servers.s3, "GET", "/absent/key").status == 404
+    until(lambda: "log_dropped" in findings())
+    assert re.search(r"\d+ log lines? (was|were) dropped lately on \w", findings())
+
+
 @pytest.mark.parametrize("log_format", ["plain", "json"])
 def test_the_reason_of_a_failed_start_waits_for_the_reader(servers, pipe, log_format):
     """A queue must not lose the last lines, which are written just before the process exits."""

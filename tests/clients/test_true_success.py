@@ -1,10 +1,12 @@
 """A command ends with 0 only if what was asked is now true."""
 
+import json
 import re
 import shlex
 from itertools import count
 
 import pytest
+import requests
 from fixtures.cluster import running
 from fixtures.site import Site
 
@@ -23,7 +25,7 @@ def site(binary, tmp_path_factory):
     directory = tmp_path_factory.mktemp("true-success")
     with running(binary, directory, nodes=1) as cluster:
         site = Site(binary, cluster, directory)
-        # No bucket of this file gets an object, so nothing is ever sent to these two.
+        # No bucket with a rule for them gets an object, so nothing is ever sent to these two.
         site.holdfast("webhook", "set", "hook", cluster.rest_endpoints[0])
         site.holdfast("remote", "set", "far", *site.store().remote_arguments(None))
         site.holdfast("mb", "hf://copy")
@@ -175,3 +177,61 @@ def test_taking_rights_away_is_not_silent_if_they_stay(site):
     # What is true already stays a success, so that a script can run twice.
     for line in ("group remove staff ada", "policy detach editors --user ada", *["policy detach editors --group staff"] * 2):
         site.holdfast(*line.split())
+
+
+def denial(bucket, keys="*", **more):
+    return {"Effect": "Deny", "Principal": "*", "Action": "s3:Get*", "Resource": f"arn:aws:s3:::{bucket}/{keys}"} | more
+
+
+def set_policy(site, bucket, *statements):
+    site.s3().put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": statements}))
+
+
+def test_a_bucket_is_not_called_public_under_a_denial_of_all_its_reads(site, bucket):
+    """`bucket policy --public` ended with 0 and said PUBLIC, while a Deny refused every read."""
+    all_but_web = denial(bucket, "web/*")
+    all_but_web["NotResource"] = all_but_web.pop("Resource")
+    for statement, command in [
+        (denial(bucket), "policy"),
+        (denial(bucket), "website"),
+        (denial(bucket, "d*"), "policy --prefix=docs/"),
+        (all_but_web, "policy --prefix=docs/"),
+        (denial(bucket, Condition={"StringEquals": {"aws:PrincipalType": "Anonymous"}}), "policy"),
+    ]:
+        set_policy(site, bucket, statement)
+        before = site.s3().get_bucket_policy(Bucket=bucket)["Policy"]
+        refused = site.holdfast("bucket", *command.split(), bucket, "--public", "--yes", check=False)
+        assert refused.returncode == FAILED and "statement 1 " in refused.stderr, statement
+        assert site.s3().get_bucket_policy(Bucket=bucket)["Policy"] == before
+
+
+def test_a_denial_of_some_reads_lets_a_bucket_become_public(site, bucket):
+    site.s3().put_object(Bucket=bucket, Key="docs/a", Body=b"kelp")
+    elsewhere = {"NotIpAddress": {"aws:SourceIp": "127.0.0.0/8"}}
+    exceptions = [denial(bucket, keys) for keys in ("docs/secret/*", "docs/", "*.key")]
+    set_policy(site, bucket, *exceptions, denial(bucket, Condition=elsewhere), denial(bucket, Action="s3:PutObject"))
+    site.holdfast("bucket", "policy", bucket, "--public", "--prefix=docs/", "--yes")
+    assert requests.get(f"{site.cluster.s3_endpoints[0]}/{bucket}/docs/a", timeout=30).content == b"kelp"
+
+
+def test_mb_fails_if_the_existing_bucket_is_of_another_kind(site):
+    """`mb --mode available` ended with 0 for a bucket that was strict, and stayed so."""
+    flags = {"available": "--mode=available", "strict": "--mode=strict", "replica": "--replica"}
+    for existing, first in flags.items():
+        site.holdfast("mb", f"hf://is-{existing}", first)
+        assert "exists already" in site.holdfast("mb", f"hf://is-{existing}").stdout
+        for asked, flag in flags.items():
+            is_true = asked == existing or (existing, asked) == ("replica", "available")
+            done = site.holdfast("mb", f"hf://is-{existing}", flag, check=False)
+            assert done.returncode == (0 if is_true else FAILED), (existing, asked)
+
+
+def test_rest_names_the_rules_that_remove_versions_sooner_than_it_was_asked(site, bucket):
+    """`keep_versions_days: 0` was answered as if versions were kept for ever, while other rules went on deleting them."""
+    path, everything = f"/v1/buckets/{bucket}/versioning", {"Filter": {"Prefix": ""}}
+    rules = [{"ID": "weekly"} | KEEP, {"ID": "resting", "Status": "Disabled"} | KEEP, {"ID": "current"} | EXPIRE]
+    set_rules(site, bucket, *(everything | rule for rule in rules))
+    site.holdfast("bucket", "set", bucket, "--keep-versions", "3d", "--prefix", "logs/")
+    for days, sooner in [(2, []), (7, ["keep-versions logs/"]), (0, ["weekly", "keep-versions logs/"])]:
+        for answer in (site.rest("PUT", path, {"keep_versions_days": days}), site.rest("GET", path)):
+            assert [warning.split('"')[1] for warning in answer.get("warnings", [])] == sooner

@@ -175,6 +175,17 @@ def test_a_denial_of_kms_is_reported_wherever_it_is_stored(site, iam):
     assert unenforced().startswith(f"{5 + len(void)} stored") and "harmless" not in unenforced()
 
 
+def test_a_denial_of_kms_in_a_session_policy_is_reported(site, iam):
+    """STS took a Deny of kms:Decrypt, and nothing told the operator that it stopped nothing."""
+    key, allowed = add_holders(site, "ann"), statement("Allow", "s3:*")
+    for denied in ("s3:DeleteObject", "kms:ScheduleKeyDeletion", "kms:Decrypt"):
+        session = temporary_key(site.cluster.s3_endpoints[0], key, Policy=text(allowed, statement("Deny", denied)))
+        assert rights(site, session) == ALL
+    until(lambda: "session_policy_unenforced" in site.findings())
+    message = site.findings()["session_policy_unenforced"]["message"]
+    assert message.startswith("1 temporary key was") and "ann-key: in statement 2, a Deny of kms:Decrypt stops nothing" in message
+
+
 def test_a_denial_for_a_path_binds_its_users(site, iam):
     """IAM took the path and the Deny for `user/contractors/*`, and the user read on."""
     keys = {}

@@ -1081,6 +1081,7 @@ class Key(TypedDict):
 
 class Keys(TypedDict):
     """All access keys"""
+    deleted_ids: NotRequired[list[str]]
     keys: list[Key]
     status: Success
 
@@ -1664,11 +1665,11 @@ FindingKind: TypeAlias = Literal[
     "disk_stalled", "disk_full", "change_stuck", "second_copy_missing", "unsalvaged", "refilling", "empty_slots", "clock_off",
     "clock_jumped", "expiry_paused", "vault_refused", "vault_sealed", "vault_unreachable", "event_queue_full", "maintenance", "changing",
     "witness_low", "copies_missing", "fragments_missing", "catching_up", "writes_waiting", "strays_stay", "coding_mismatch",
-    "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "policy_unenforced", "key_outside_vault", "import_stalled",
-    "import_outdated", "restore_unfinished", "backup_old", "past_key_expiring", "disk_low", "disk_size_unknown", "garbage_backlog",
-    "certificate_expiring", "plain_http", "unsafe_no_sync", "versions_differ", "repairing", "single_copy", "shared_drive",
-    "witness_shares_host", "witness_stands_in", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed",
-    "fewer_nodes_than_copies",
+    "events_waiting", "audit_failing", "audit_dropped", "log_dropped", "replication_behind", "policy_unenforced",
+    "session_policy_unenforced", "key_outside_vault", "import_stalled", "import_outdated", "restore_unfinished", "backup_old",
+    "past_key_expiring", "disk_low", "disk_size_unknown", "garbage_backlog", "certificate_expiring", "plain_http", "unsafe_no_sync",
+    "versions_differ", "repairing", "single_copy", "shared_drive", "witness_shares_host", "witness_stands_in", "converting", "strays",
+    "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
 ]
 
 
@@ -2306,6 +2307,7 @@ class VersioningAnswer(TypedDict):
     versioning: VersioningState
     keep_versions_days: NotRequired[int]
     status: Success
+    warnings: NotRequired[list[str]]
 
 
 class VersioningUpdate(TypedDict):

@@ -3,7 +3,7 @@
 
 use holdfast_client::types::status::Success;
 use holdfast_client::types::versions::{
-    DefaultRetentionJson, RetentionModeJson, VersioningAnswer, VersioningJson, VersioningState, VersioningUpdate,
+    DefaultRetentionJson, RetentionModeJson, VersioningJson, VersioningState, VersioningUpdate,
 };
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::lock::{DefaultRetention, Lock, Retention, RetentionMode, RetentionPeriod};
@@ -12,12 +12,32 @@ use holdfast_objects::backend::Backend;
 use holdfast_objects::buckets::set_configuration;
 use holdfast_objects::buckets::versioning::{self, change_versioning};
 use holdfast_objects::operations::ObjectRef;
-use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions, kept_versions_days};
+use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions, kept_versions_days, shorter_version_rules};
 use holdfast_s3::model::versions::VersionName;
 use http::StatusCode;
+use serde::Serialize;
 use serde_json::Value;
+use utoipa::ToSchema;
 
 use crate::problem::{ApiResult, Problem};
+
+// The Rust client's `VersioningAnswer` cannot gain a field without breaking the programs that construct it.
+/// The versioning of a bucket
+#[derive(Serialize, ToSchema)]
+pub(crate) struct VersioningAnswer {
+    status: Success,
+    #[serde(flatten)]
+    pub(crate) settings: VersioningJson,
+    /// A version is removed so many days after it was replaced or deleted. Absent: no such limit is set, or the
+    /// client may not read the lifecycle rules
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(required = false, nullable = false)]
+    pub(crate) keep_versions_days: Option<u32>,
+    /// Other lifecycle rules that remove old versions sooner than `keep_versions_days` says
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub(crate) warnings: Vec<String>,
+}
 
 pub(crate) const fn mode_json(mode: RetentionMode) -> RetentionModeJson {
     match mode {
@@ -61,14 +81,25 @@ pub(crate) async fn read_settings(backend: &Backend, caller: &Caller, name: &str
         Ok(_) => lifecycle_of(backend, &bucket).await?,
         Err(_) => Value::Null,
     };
-    Ok(answer(&bucket, &rules))
+    Ok(answer(&bucket, &rules, true))
 }
 
-fn answer(bucket: &Bucket, rules: &Value) -> VersioningAnswer {
+fn answer(bucket: &Bucket, rules: &Value, may_read_rules: bool) -> VersioningAnswer {
+    let warning = |(id, days)| {
+        if may_read_rules {
+            let unit = if days == 1 { "day" } else { "days" };
+            format!("the lifecycle rule \"{id}\" still removes the old versions that it covers after {days} {unit}")
+        } else {
+            "other lifecycle rules still remove old versions sooner".to_owned()
+        }
+    };
+    let mut warnings = Vec::from_iter(shorter_version_rules(rules).into_iter().map(warning));
+    warnings.dedup();
     VersioningAnswer {
         status: Success::Success,
         settings: settings_of(bucket),
         keep_versions_days: kept_versions_days(rules, "").and_then(|days| days.try_into().ok()),
+        warnings,
     }
 }
 
@@ -119,7 +150,8 @@ pub(crate) async fn change_settings(
         )
     })?;
     let may_read_rules = access::open_bucket(backend, caller, name, WantedAction::on_bucket(LIFECYCLE.get_action));
-    let mut rules = if asked.keep_versions_days.is_some() || may_read_rules.await.is_ok() {
+    let may_read_rules = may_read_rules.await.is_ok();
+    let mut rules = if asked.keep_versions_days.is_some() || may_read_rules {
         lifecycle_of(backend, &bucket).await?
     } else {
         Value::Null
@@ -141,7 +173,7 @@ pub(crate) async fn change_settings(
             problem => problem,
         })?;
     }
-    Ok(answer(&bucket, &rules))
+    Ok(answer(&bucket, &rules, may_read_rules))
 }
 
 fn row_change(asked: &VersioningUpdate) -> ApiResult<versioning::VersioningChange> {

@@ -13,7 +13,7 @@ import { paths } from "./router.js";
  * @typedef {{ versions: Version[], prefixes: string[], next: string | null, next_version: string | null }} VersionPage
  * @typedef {{ mode: Mode, days?: number, years?: number }} DefaultRetention
  * @typedef {{ versioning: "off" | "enabled" | "suspended", object_lock: boolean, default_retention?: DefaultRetention,
- *   keep_versions_days?: number }} Versioning
+ *   keep_versions_days?: number, warnings?: string[] }} Versioning
  * @typedef {{ name: string, query: URLSearchParams, signal: AbortSignal }} Route
  */
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::types::versions::{DefaultRetentionJson, VersioningAnswer, VersioningState, VersioningUpdate};
+use holdfast_client::types::versions::{DefaultRetentionJson, VersioningState, VersioningUpdate};
 use holdfast_core::types::lock::{Lock, Retention, RetentionMode};
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
@@ -18,7 +18,7 @@ use super::status::status_of;
 use super::target::caller_at_target;
 use crate::problem::{ApiResult, Problem};
 use crate::validation::object::{key_range, named_version, page_entries, position_of, validate_key, version_of};
-use crate::versioning::{LockRequest, LockTarget, change_settings, mode_json, read_settings};
+use crate::versioning::{LockRequest, LockTarget, VersioningAnswer, change_settings, mode_json, read_settings};
 
 pub(super) struct Service(pub(super) Arc<Backend>);
 
@@ -122,6 +122,7 @@ fn settings(answer: &VersioningAnswer) -> v1::VersioningResponse {
     v1::VersioningResponse {
         settings: Some(messages::versioning(answer.settings)),
         keep_versions_days: answer.keep_versions_days,
+        warnings: answer.warnings.clone(),
     }
 }
 

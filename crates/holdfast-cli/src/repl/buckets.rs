@@ -7,7 +7,7 @@ use holdfast_terminal::failure::{Exit, Failure};
 use serde_json::json;
 
 use super::session::{DEFAULT_BUCKET, Reply, Session};
-use crate::commands::buckets::{self, MbArgs, ModeArg, RbArgs};
+use crate::commands::buckets::{self, MbArgs, RbArgs};
 use crate::commands::objects::list::{self, LsArgs};
 
 pub async fn list(session: &Session) -> Result<(), Failure> {
@@ -26,7 +26,7 @@ pub async fn list(session: &Session) -> Result<(), Failure> {
 pub async fn make(session: &Session, name: &str) -> Result<(), Failure> {
     let mb = MbArgs {
         uri: uri(name)?,
-        mode: ModeArg::Available,
+        mode: None,
         replica: false,
         rest: RestUrlArgs::default(),
         s3: session.s3.clone(),

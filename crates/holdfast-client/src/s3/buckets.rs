@@ -52,8 +52,7 @@ impl S3Client {
         self.send(S3Request::bucket(Method::Put, name).header(MODE_HEADER, "strict"))
             .await?;
         // Reads the bucket's mode back, because an earlier release ignores the mode header.
-        let made = self.send(S3Request::bucket(Method::Head, name)).await?;
-        if made.headers().get(MODE_HEADER).is_some_and(|mode| mode == "strict") {
+        if self.is_strict_bucket(name).await? {
             return Ok(());
         }
         if existed {
@@ -64,6 +63,12 @@ impl S3Client {
             format!("run `holdfast rb hf://{name}`, upgrade all nodes and gateways, and try again"),
         );
         Err(failure.changes(Changes::Partial(format!("hf://{name} was created, but is not strict"))))
+    }
+
+    /// Whether the bucket's mode is strict. The caller needs the right to list it.
+    pub async fn is_strict_bucket(&self, name: &str) -> Result<bool, Error> {
+        let head = self.send(S3Request::bucket(Method::Head, name)).await?;
+        Ok(head.headers().get(MODE_HEADER).is_some_and(|mode| mode == "strict"))
     }
 
     /// Succeeds if the bucket exists and the caller may list it.

@@ -79,8 +79,8 @@ pub struct VersioningAnswer {
     pub status: Success,
     #[serde(flatten)]
     pub settings: VersioningJson,
-    /// A version is removed so many days after it was replaced or deleted. Absent: never, or the client may
-    /// not read the lifecycle rules
+    /// A version is removed so many days after it was replaced or deleted. Absent: no such limit is set, or the
+    /// client may not read the lifecycle rules. Other lifecycle rules may remove versions sooner
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(required = false, nullable = false))]
     pub keep_versions_days: Option<u32>,
@@ -103,7 +103,7 @@ pub struct VersioningUpdate {
     /// New versions get no retention any more. Existing ones keep theirs
     #[serde(default)]
     pub remove_default_retention: bool,
-    /// Remove a version so many days after it was replaced or deleted. 0: never
+    /// Remove a version so many days after it was replaced or deleted. 0 removes this limit. Other lifecycle rules stay
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(format = Int64, maximum = 4294967295u32))]
     pub keep_versions_days: Option<u32>,

@@ -1,5 +1,6 @@
 //! Finds, creates and changes stored access keys, and determines which of them still belong to their users.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState, is_valid_key_id};
@@ -45,6 +46,20 @@ pub(crate) async fn live_key(client: &ClusterClient, id: &str) -> Result<Option<
         return Ok(None);
     };
     Ok(is_alive(client, &key).await?.then_some(key))
+}
+
+/// The ids of deleted keys that one of the `live` keys has as its name. Only keys that `is_visible` accepts count.
+pub(crate) async fn deleted_ids_in_names(
+    backend: &Backend,
+    live: &[AccessKey],
+    is_visible: &(dyn Fn(&AccessKey) -> bool + Sync),
+) -> Result<Vec<String>, ReadFault> {
+    let mut names = BTreeSet::from_iter(live.iter().map(|key| key.name.as_str()));
+    for key in live {
+        names.remove(key.id.as_str());
+    }
+    let deleted = keys_where(backend, &|key| names.contains(key.id.as_str()) && is_visible(key)).await?;
+    Ok(deleted.into_iter().map(|key| key.id).collect())
 }
 
 /// Returns the stored access keys, including deleted ones, that `is_wanted` accepts. It clones no others.

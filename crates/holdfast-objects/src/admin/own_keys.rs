@@ -24,7 +24,7 @@ use super::identity::{AdminError, AdminResult, KeyChange, Kind};
 use super::secrets::end_sessions;
 use crate::access::authentication::revocation;
 use crate::access::identity::{KeyDetails, UserKind, named_policy};
-use crate::access::keys::{is_user, keys_where, live_key, names_client};
+use crate::access::keys::{deleted_ids_in_names, is_user, keys_where, live_key, names_client};
 use crate::access::policy_review::could_replicate;
 use crate::access::sts::roles;
 use crate::access::{Caller, key_makers};
@@ -69,6 +69,11 @@ impl<'a> KeyOwner<'a> {
         let mut keys = self.stored().await?;
         keys.retain(|key| key.state != KeyState::Deleted);
         Ok(keys)
+    }
+
+    /// The ids of the user's deleted keys that one of the `live` keys has as its name.
+    pub async fn deleted_ids_in_names(&self, live: &[AccessKey]) -> RequestResult<Vec<String>> {
+        Ok(deleted_ids_in_names(self.backend, live, &|key| self.owns(key)).await?)
     }
 
     /// Looks up a key of the user, if no policy denies the action `wanted`. `None`: the user has no such key.

@@ -66,7 +66,7 @@ pub struct Backend {
     pub samples: RequestSamples,
     pub load: Arc<LoadMeter>,
     /// The problems of this member, which it reports for the cluster status of every node.
-    pub conditions: MemberConditions,
+    pub conditions: Arc<MemberConditions>,
     pub(crate) configurations: ConfigurationCache,
     defaults: DefaultsCache,
     pub providers: MetadataCache,
@@ -108,7 +108,7 @@ impl Backend {
             usage_day_ms: config.usage_day_ms,
             encrypted_uploads: EncryptedUploads::default(),
             samples: RequestSamples::new(),
-            conditions: MemberConditions::default(),
+            conditions: Arc::default(),
             configurations: ConfigurationCache::default(),
             defaults: DefaultsCache::default(),
             providers: MetadataCache::default(),

@@ -168,6 +168,10 @@ impl Pattern {
         matches!(self.0[..], [Piece::Anything])
     }
 
+    pub(super) fn ends_with_star(&self) -> bool {
+        matches!(self.0.last(), Some(Piece::Anything))
+    }
+
     pub(super) fn variables(&self) -> impl Iterator<Item = &ConditionKey> {
         self.0.iter().filter_map(|piece| match piece {
             Piece::Variable(variable) => Some(&variable.key),

@@ -1,5 +1,5 @@
-//! Findings about the audit log and the server access logs of buckets. Each member raises the conditions of its own
-//! records, and the member that delivers the log raises that of the target.
+//! Findings about the audit log, the server access logs of buckets, and the members' own logs. Each member raises the
+//! conditions of its own records, and the member that delivers the audit log raises that of the target.
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::wording::counted;
@@ -18,5 +18,18 @@ impl ClusterHealth<'_> {
             FindingKind::AuditDropped.says(format!("{records} dropped lately: {cause}."))
         });
         failing.into_iter().chain(dropped).collect()
+    }
+
+    pub(super) fn dropped_log_lines(&self) -> Option<HealthFinding> {
+        let (count, _) = self.total_of(FindingKind::LogDropped)?;
+        let members = self
+            .raised(FindingKind::LogDropped)
+            .into_iter()
+            .map(|(member, _)| member);
+        Some(FindingKind::LogDropped.says(format!(
+            "{} dropped lately on {}, because standard error did not take the output in time.",
+            counted(count, "log line was", "log lines were"),
+            self.places(members)
+        )))
     }
 }

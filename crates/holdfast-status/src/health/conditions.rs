@@ -4,7 +4,8 @@
 //!
 //! 1. Give it a [`FindingKind`], and an alert in `deploy/alerts.yaml`. `runbook_table.rs` makes its row in the runbook.
 //! 2. Call `backend.conditions.raise(kind.name(), count, detail)` while it holds, and `clear(kind)` when it
-//!    ends. A state that is cheap to read can be set in `WatchState::own_report` instead.
+//!    ends. A state that is cheap to read can be set in `WatchState::own_report` instead. For events,
+//!    `count_for` raises a condition that ends by itself.
 //! 3. In a new file beside this one, turn [`ClusterHealth::raised`] into a finding, and list that
 //!    function in [`ClusterHealth::condition_findings`]. `events.rs` is an example.
 //!
@@ -29,12 +30,14 @@ impl ClusterHealth<'_> {
         findings.extend(self.expiry_pause());
         findings.extend(self.event_findings());
         findings.extend(self.audit_findings());
+        findings.extend(self.dropped_log_lines());
         findings.extend(self.master_key_findings());
         findings.extend(self.garbage_backlog());
         findings.extend(self.refused_deletions());
         findings.extend(self.outdated_import());
         findings.extend(self.stalled_imports());
         findings.extend(self.unenforced_policies());
+        findings.extend(self.unenforced_session_policies());
         findings.extend(self.expiring_past_keys());
         findings.extend(self.lagging_replications());
         findings

@@ -12,7 +12,7 @@ use holdfast_objects::features::imports::{IMPORT_OUTDATED, IMPORT_STALLED};
 use holdfast_objects::features::past_keys::PAST_KEY_EXPIRING;
 use holdfast_objects::features::replication::REPLICATION_BEHIND;
 use holdfast_objects::features::unenforced_policies::POLICY_UNENFORCED;
-use holdfast_objects::server::conditions::CLOCK_JUMPED;
+use holdfast_objects::server::conditions::{CLOCK_JUMPED, LOG_DROPPED, SESSION_POLICY_UNENFORCED};
 
 /// The severity of a finding, which decides the colour in the console.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -88,8 +88,10 @@ pub enum FindingKind {
     EventsWaiting,
     AuditFailing,
     AuditDropped,
+    LogDropped,
     ReplicationBehind,
     PolicyUnenforced,
+    SessionPolicyUnenforced,
     KeyOutsideVault,
     ImportStalled,
     ImportOutdated,
@@ -158,8 +160,10 @@ impl FindingKind {
         Self::EventsWaiting,
         Self::AuditFailing,
         Self::AuditDropped,
+        Self::LogDropped,
         Self::ReplicationBehind,
         Self::PolicyUnenforced,
+        Self::SessionPolicyUnenforced,
         Self::KeyOutsideVault,
         Self::ImportStalled,
         Self::ImportOutdated,
@@ -241,8 +245,10 @@ impl FindingKind {
             Self::EventsWaiting => EVENTS_WAITING,
             Self::AuditFailing => AUDIT_FAILING,
             Self::AuditDropped => AUDIT_DROPPED,
+            Self::LogDropped => LOG_DROPPED,
             Self::ReplicationBehind => REPLICATION_BEHIND,
             Self::PolicyUnenforced => POLICY_UNENFORCED,
+            Self::SessionPolicyUnenforced => SESSION_POLICY_UNENFORCED,
             Self::PastKeyExpiring => PAST_KEY_EXPIRING,
             Self::ImportStalled => IMPORT_STALLED,
             Self::ImportOutdated => IMPORT_OUTDATED,
@@ -302,9 +308,9 @@ impl FindingKind {
             Self::CopiesMissing | Self::CatchingUp | Self::WritesWaiting => "Some copies are missing.",
             Self::EventsWaiting => "Events are piling up.",
             Self::AuditFailing => "The audit log is behind.",
-            Self::AuditDropped => "A log has gaps.",
+            Self::AuditDropped | Self::LogDropped => "A log has gaps.",
             Self::ReplicationBehind => "A replication is behind.",
-            Self::PolicyUnenforced => "A policy is not fully enforced.",
+            Self::PolicyUnenforced | Self::SessionPolicyUnenforced => "A policy is not fully enforced.",
             Self::ImportStalled => "An import is stalled.",
             Self::ImportOutdated => "An import is outdated.",
             Self::RestoreUnfinished => "A restore is unfinished.",
@@ -340,7 +346,9 @@ impl FindingKind {
             self,
             Self::BackupOld
                 | Self::AuditDropped
+                | Self::LogDropped
                 | Self::PolicyUnenforced
+                | Self::SessionPolicyUnenforced
                 | Self::KeyOutsideVault
                 | Self::PastKeyExpiring
                 | Self::PlainHttp
@@ -467,8 +475,12 @@ impl FindingKind {
             Self::EventsWaiting => "events wait for a webhook",
             Self::AuditFailing => "audit records wait for their target",
             Self::AuditDropped => "records of a log were dropped lately",
+            Self::LogDropped => "a node has dropped lines of its own log in the last 15 minutes",
             Self::ReplicationBehind => "a bucket is not fully replicated",
             Self::PolicyUnenforced => "a stored policy has a statement that cannot do what it says",
+            Self::SessionPolicyUnenforced => {
+                "a temporary key has a session policy with a statement that cannot do what it says"
+            }
             Self::ImportStalled => "an import makes no progress",
             Self::ImportOutdated => {
                 "MinIO has [used its volume after the import](../reference/minio.md#if-minio-runs-again)"

@@ -157,6 +157,7 @@ impl FindingKind {
             Self::AuditDropped => {
                 "slow down or block the named client, or repair the target of the bucket's access log"
             }
+            Self::LogDropped => "check the program or the disk that takes its standard error, or log less with --log",
             Self::ReplicationBehind => {
                 "`holdfast replication status` has the whole cause, and the keys that cannot be sent"
             }
@@ -164,6 +165,9 @@ impl FindingKind {
             Self::PolicyUnenforced => {
                 "set that policy again without the statement; `holdfast policy show`, `bucket policy`, `user show` and \
                  their like print it"
+            }
+            Self::SessionPolicyUnenforced => {
+                "change the policy that this client sends to STS; the finding ends when those keys expire"
             }
             Self::ImportStalled => {
                 "`holdfast import status` has the whole cause; check that the source runs and accepts the remote's key"

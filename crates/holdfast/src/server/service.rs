@@ -143,7 +143,7 @@ pub struct RunningFrontends {
 impl RunningFrontends {
     pub fn start(frontends: Frontends) -> Self {
         let (shutdown, tls) = (frontends.shutdown_signal(), frontends.tls_reloader());
-        logging::set_metric();
+        logging::publish_drops(frontends.backend().conditions.clone());
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(frontends.run(async move {
             let _ = stopped.await;

@@ -6,6 +6,7 @@ import { get, send } from "../api.js";
 import { confirm, field, h, put } from "../dom.js";
 import { counted } from "../format.js";
 import { problemSheet, say } from "../notice.js";
+import { policyWarnings } from "../policy.js";
 import { bucketTabs } from "../tabs.js";
 import { button, formRow, hasVersions, pageHead, restPath, select } from "../versions.js";
 
@@ -41,6 +42,7 @@ function oldVersions(now, save) {
     save({ keep_versions_days: days }, days && days < (kept ?? Infinity) ? { verb: "Expire old versions", detail } : undefined);
   };
   return [h("p", {}, kept ? `A version is kept for ${counted(kept, "day")} after it was replaced or deleted.` : "No limit is set here. The page Rules shows other expiry rules."),
+    policyWarnings(now.warnings),
     formRow(submit, field("Keep for days", input), h("button", { class: "low" }, "Save the limit"))];
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
-use holdfast_client::types::access::{Key, KeyChanged, KeyCreated, KeyRights, KeyUser, Keys, NewKey};
+use holdfast_client::types::access::{Key, KeyChanged, KeyCreated, KeyRights, KeyUser, NewKey};
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id, key_id};
 use holdfast_node::clock::unix_ms;
@@ -26,8 +26,8 @@ use holdfast_s3::model::names::check_user_name;
 use holdfast_s3::policy::dialect::{Dialect, translate_for_key};
 use holdfast_s3::policy::past_view::PastView;
 use http::StatusCode;
-use serde::Deserialize;
-use utoipa::IntoParams;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use super::key_rights::{boundary_of, future_s, policy_of};
 use crate::http::document;
@@ -62,27 +62,46 @@ pub(crate) struct NewKeyQuery {
     description: Option<String>,
 }
 
+// The Rust client's `Keys` cannot gain a field without breaking the programs that construct it.
+/// All access keys
+#[derive(Serialize, ToSchema)]
+#[schema(as = Keys)]
+pub(crate) struct KeysAnswer {
+    status: Success,
+    keys: Vec<Key>,
+    /// The ids of deleted keys that a listed key has as its name. Do not take them for that name
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    deleted_ids: Vec<String>,
+}
+
 /// List access keys
 ///
 /// Returns no secrets. Needs an operator. A user's key without a policy gets the keys of that user.
 #[utoipa::path(
     get, path = "/v1/keys", operation_id = "list_keys", tag = "keys",
-    responses((status = 200, description = "All access keys", body = Keys), ReadFaults)
+    responses((status = 200, description = "All access keys", body = KeysAnswer), ReadFaults)
 )]
-pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiResult<SortedJson<Keys>> {
-    let keys = if let Ok(operator) = caller.require_key_manager() {
-        let root = app.backend.client_for(operator).root_key().await?;
-        let stored = Identities::of(&app.backend, operator).keys().await?;
-        [root].into_iter().chain(stored).collect()
+pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiResult<SortedJson<KeysAnswer>> {
+    let (keys, deleted_ids) = if let Ok(operator) = caller.require_key_manager() {
+        let identities = Identities::of(&app.backend, operator);
+        let mut keys = vec![app.backend.client_for(operator).root_key().await?];
+        keys.extend(identities.keys().await?);
+        let deleted_ids = identities.deleted_ids_in_names(&keys).await?;
+        (keys, deleted_ids)
     } else {
-        KeyOwner::of(&app.backend, &caller)?.list().await?
+        let owner = KeyOwner::of(&app.backend, &caller)?;
+        let keys = owner.list().await?;
+        let deleted_ids = owner.deleted_ids_in_names(&keys).await?;
+        (keys, deleted_ids)
     };
-    Ok(SortedJson(Keys {
+    Ok(SortedJson(KeysAnswer {
         status: Success::Success,
         keys: keys
             .iter()
             .map(|key| key_json(key, key_policy_warnings(&app.backend, key)))
             .collect(),
+        deleted_ids,
     }))
 }
 

@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use axum::extract::{Path, State};
-use holdfast_client::types::versions::{VersioningAnswer, VersioningUpdate};
+use holdfast_client::types::versions::VersioningUpdate;
 
 use super::InBucket;
 use crate::http::document;
@@ -10,7 +10,7 @@ use crate::json::SortedJson;
 use crate::problem::ApiResult;
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults, WriteFaults};
 use crate::rest::{App, By};
-use crate::versioning::{change_settings, read_settings};
+use crate::versioning::{VersioningAnswer, change_settings, read_settings};
 
 /// Get the versioning of a bucket
 #[utoipa::path(

@@ -1,11 +1,13 @@
 //! The argument that names an access key: by its id, by its name, or by the ARN that policies have for it.
 //!
-//! **Invariant**: an id always means its own key, whatever other keys are named. A name that several keys have is refused.
+//! **Invariant**: an id always means its own key, even a deleted one, whatever other keys are named. A name that
+//! several keys have is refused.
 
 use std::str::FromStr;
 
 use holdfast_client::ErrorKind;
-use holdfast_client::rest::RestClient;
+use holdfast_client::rest::{RestAnswer, RestClient};
+use holdfast_client::types::access::Keys;
 use holdfast_s3::model::addresses::name_in_arn;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::print::note;
@@ -41,21 +43,28 @@ impl KeyName {
             return Ok(text.clone());
         }
         // A failed listing must not keep anybody from revoking a key by its id.
-        let keys = match rest.keys().await {
-            Ok(answer) => answer.into_typed().keys,
-            Err(error) if matches!(error.kind, ErrorKind::Denied) => Vec::new(),
+        let listed = match rest.keys().await {
+            Ok(listed) => listed,
+            Err(error) if matches!(error.kind, ErrorKind::Denied) => return Ok(text.clone()),
             Err(_) => {
                 note(format_args!(
                     "note: the keys cannot be listed, so {text} counts as an id"
                 ));
-                Vec::new()
+                return Ok(text.clone());
             }
         };
-        if keys.iter().any(|key| key.access_key_id == *text) {
+        if listed.keys.iter().any(|key| key.access_key_id == *text) {
             return Ok(text.clone());
         }
-        let named = keys.into_iter().filter(|key| key.name == *text);
-        match &Vec::from_iter(named.map(|key| key.access_key_id))[..] {
+        let named = listed.keys.iter().filter(|key| key.name == *text);
+        match &Vec::from_iter(named.map(|key| key.access_key_id.clone()))[..] {
+            ids if deleted_ids(&listed).contains(text) => {
+                note(format_args!(
+                    "note: {text} is the id of a deleted key; for a key of that name, write its id: {}",
+                    some_of(ids)
+                ));
+                Ok(text.clone())
+            }
             [] => Ok(text.clone()),
             [id] => Ok(id.clone()),
             ids => Err(Failure::usage(
@@ -70,4 +79,9 @@ impl KeyName {
         let is_plain = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit();
         self.0.len() == GENERATED_ID_CHARS && self.0.starts_with("HF") && self.0.bytes().all(is_plain)
     }
+}
+
+/// The ids of deleted keys that a listed key has as its name. A server of an earlier release sends none.
+pub fn deleted_ids(listed: &RestAnswer<Keys>) -> Vec<String> {
+    serde_json::from_value(listed.json()["deleted_ids"].clone()).unwrap_or_default()
 }

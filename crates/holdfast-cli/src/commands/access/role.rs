@@ -4,7 +4,6 @@ use std::convert::Infallible;
 
 use clap::{ArgGroup, Subcommand};
 use holdfast_client::field;
-use holdfast_client::rest::RestClient;
 use holdfast_client::types::identity::RoleDefinition;
 use holdfast_s3::model::addresses::name_in_arn;
 use holdfast_terminal::connection::RestArgs;
@@ -61,13 +60,21 @@ fn role_name(text: &str) -> Result<String, Infallible> {
     Ok(name_in_arn("role", text).unwrap_or(text).to_owned())
 }
 
-/// Rewrites a value of `--trust` that has the name of a key or the ARN of a user.
-async fn trusted_client(who: String, rest: &RestClient) -> Result<String, Failure> {
-    if let Some(Ok(key)) = who.strip_prefix("key:").map(str::parse::<KeyName>) {
-        return Ok(format!("key:{}", key.id(rest).await?));
+/// A client that a role trusts, as `--trust` and a declared file name it.
+pub enum TrustedClient {
+    Key(KeyName),
+    /// Any other client, in the form that the server takes.
+    Other(String),
+}
+
+impl TrustedClient {
+    pub fn parse(who: &str) -> Self {
+        if let Some(Ok(key)) = who.strip_prefix("key:").map(str::parse) {
+            return Self::Key(key);
+        }
+        let user = name_in_arn("user", who.strip_prefix("user:").unwrap_or(who));
+        Self::Other(user.map_or_else(|| who.to_owned(), |name| format!("user:{name}")))
     }
-    let user = name_in_arn("user", who.strip_prefix("user:").unwrap_or(&who)).map(|name| format!("user:{name}"));
-    Ok(user.unwrap_or(who))
 }
 
 pub async fn run(command: RoleCommand, json: bool) -> Result<(), Failure> {
@@ -89,7 +96,10 @@ pub async fn run(command: RoleCommand, json: bool) -> Result<(), Failure> {
             }
             role.policies = Some(attach);
             for who in trust {
-                role.trusts.push(trusted_client(who, &rest).await?);
+                role.trusts.push(match TrustedClient::parse(&who) {
+                    TrustedClient::Key(key) => format!("key:{}", key.id(&rest).await?),
+                    TrustedClient::Other(who) => who,
+                });
             }
             role.duration_s_max = max_duration;
             let answer = rest.define_role(&name, &role).await?;

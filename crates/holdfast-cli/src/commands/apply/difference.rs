@@ -3,6 +3,7 @@
 //! **Invariant**: without pruning, nothing changes that the file does not name. Pruning looks only at the tables that
 //! the file has, and keeps a user, group or named policy that is still in use afterwards.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::versions::VersioningState;
@@ -20,6 +21,7 @@ use super::tables::{
     AuditFields, BucketFields, EntryFields, EntrySides, GroupFields, KeyFields, NO_ACLS, RoleFields, Section,
     TableFields, UserFields,
 };
+use super::trust;
 use super::values::list;
 use crate::commands::objects::sync::path_filter::matches;
 
@@ -54,6 +56,8 @@ pub struct EntryDifference {
     pub references: Vec<ChangedReference>,
     /// The users that this change makes operators.
     pub new_operators: Vec<String>,
+    /// The tables of the keys that this role trusts, and that get their ids only when they are created.
+    pub trusted_new_keys: Vec<String>,
 }
 
 /// A named policy or a group that a user, group or role gains or loses.
@@ -81,6 +85,7 @@ impl EntryDifference {
             unnamed_owners: BTreeMap::new(),
             references: Vec::new(),
             new_operators: Vec::new(),
+            trusted_new_keys: Vec::new(),
         }
     }
 
@@ -146,7 +151,17 @@ pub fn compare(declared: &Sections, live: &LiveState, prunes: bool) -> Result<Ve
                     mistakes.push(Mistake::new(section, name, field, (why, advice)));
                 }
             }
-            let mut difference = compare_entry(section, name, entry, old, prunes, live.is_operator);
+            let (mut entry, mut trusted_new_keys) = (Cow::Borrowed(entry), Vec::new());
+            if section == Section::Roles
+                && let EntryFields::Roles(role) = &mut entry.to_mut().fields
+            {
+                match trust::resolve(role, &declared_keys(&all), live) {
+                    Ok(tables) => trusted_new_keys = tables,
+                    Err(wrong) => mistakes.push(Mistake::new(section, name, "trust", wrong)),
+                }
+            }
+            let mut difference = compare_entry(section, name, &entry, old, prunes, live.is_operator);
+            difference.trusted_new_keys = trusted_new_keys;
             difference.unnamed_owners = unnamed_owners(&difference, declared, live);
             all.push(difference);
         }
@@ -171,6 +186,16 @@ pub fn compare(declared: &Sections, live: &LiveState, prunes: bool) -> Result<Ve
         }
     }
     if mistakes.is_empty() { Ok(all) } else { Err(mistakes) }
+}
+
+/// The table and the new fields of each key that the file declares.
+fn declared_keys(all: &[EntryDifference]) -> Vec<(&str, &KeyFields)> {
+    let in_file = all
+        .iter()
+        .filter(|entry| !matches!(entry.action, EntryAction::Delete | EntryAction::NotInFile));
+    in_file
+        .filter_map(|entry| Some((entry.name.as_str(), KeyFields::of(&entry.new)?)))
+        .collect()
 }
 
 /// Whether the file manages users, so that pruning may delete them. In files of 0.3.0, `[users]` lists only quotas.

@@ -72,8 +72,8 @@ struct ExecutionProgress {
     /// For each unfinished bucket, key or other entry: how many more phases of `apply` have requests for it.
     phases_left: BTreeMap<EntryId, usize>,
     begun: BTreeMap<EntryId, String>,
-    /// The ids that the cluster has chosen for new keys.
-    key_ids: BTreeMap<EntryId, String>,
+    /// The ids that the cluster has chosen for new keys, by the names of their tables.
+    key_ids: BTreeMap<String, String>,
     /// The warnings already printed, so that one about the whole cluster is not repeated for each bucket.
     warned: BTreeSet<String>,
     total: usize,
@@ -170,20 +170,23 @@ impl Execution<'_> {
         }
         let id = *entry as EntryId;
         for step in steps {
-            let chosen_id = self.progress.borrow().key_ids.get(&id).cloned();
-            let name = chosen_id.as_deref().unwrap_or(entry.id());
-            let outcome = requests::send(self.rest, entry, name, step).await.map_err(|error| {
-                let failure = Failure::from(error);
-                Failure {
-                    what: format!("{}: {}", entry.title(), failure.what),
-                    ..failure
-                }
-            })?;
+            let new_ids = self.progress.borrow().new_key_ids_for(entry);
+            let own_id = new_ids.get(&entry.name).filter(|_| entry.section == Section::Keys);
+            let name = own_id.map_or(entry.id(), String::as_str);
+            let outcome = requests::send(self.rest, entry, name, step, &new_ids)
+                .await
+                .map_err(|error| {
+                    let failure = Failure::from(error);
+                    Failure {
+                        what: format!("{}: {}", entry.title(), failure.what),
+                        ..failure
+                    }
+                })?;
             let mut progress = self.progress.borrow_mut();
             progress.begun.insert(id, entry.title());
             if let Some((created, key)) = outcome.created_key.zip(KeyFields::of(&entry.new)) {
                 progress.print_credentials(entry, key, &created)?;
-                progress.key_ids.insert(id, created.key.access_key_id);
+                progress.key_ids.insert(entry.name.clone(), created.key.access_key_id);
             }
             for warning in outcome.warnings {
                 // The preview has shown the slips. The server would also miss a bucket that a later step creates.
@@ -197,6 +200,15 @@ impl Execution<'_> {
 }
 
 impl ExecutionProgress {
+    /// The ids of the new keys that an entry's requests name: that of the entry itself, or those that a role trusts.
+    fn new_key_ids_for(&self, entry: &EntryDifference) -> BTreeMap<String, String> {
+        let is_new_key = entry.section == Section::Keys && entry.action == EntryAction::Create;
+        let tables = entry.trusted_new_keys.iter().chain(is_new_key.then_some(&entry.name));
+        tables
+            .filter_map(|table| Some((table.clone(), self.key_ids.get(table)?.clone())))
+            .collect()
+    }
+
     /// Prints the id and secret that the cluster has generated for a new key. A secret from the file is not printed.
     fn print_credentials(
         &mut self,

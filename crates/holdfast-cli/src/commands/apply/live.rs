@@ -38,6 +38,7 @@ use super::tables::{
     RemoteFields, RoleFields, SecretField, Section, TableFields, UserFields, WebhookFields, field_names,
 };
 use super::values::{configuration, time};
+use crate::commands::access::key_name::deleted_ids;
 use crate::commands::access::release::too_old;
 use crate::commands::cluster::layout::witness::has_witness;
 
@@ -134,9 +135,12 @@ impl LiveReader<'_> {
             Section::Cluster | Section::Buckets => {}
             Section::Audit => add(String::new(), self.audit().await?),
             Section::Keys => {
-                for key in rest.keys().await?.into_typed().keys {
+                let listed = rest.keys().await?;
+                live.deleted_key_ids = deleted_ids(&listed);
+                for key in listed.into_typed().keys {
                     if key.created.is_none() {
                         live.root_key_id = Some(key.access_key_id);
+                        live.root_key_name = key.name;
                     } else {
                         add(key.access_key_id.clone(), key_fields(key));
                     }

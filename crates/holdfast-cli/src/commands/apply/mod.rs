@@ -25,6 +25,7 @@ mod steps;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod trust;
 mod values;
 
 use std::path::PathBuf;

@@ -50,10 +50,11 @@ pub async fn send(
     entry: &EntryDifference,
     name: &str,
     step: &ChangeStep,
+    new_key_ids: &BTreeMap<String, String>,
 ) -> Result<StepOutcome, Error> {
     let mut outcome = StepOutcome::default();
     match (entry.sides(), step) {
-        (_, ChangeStep::Set) => outcome.warnings = set(rest, entry).await?,
+        (_, ChangeStep::Set) => outcome.warnings = set(rest, entry, new_key_ids).await?,
         (EntrySides::Users(..), ChangeStep::Delete) => match rest.delete_user(name).await {
             // A missing user is no error: a tenant that only its keys implied was deleted with those keys.
             Err(error) if error.has_code("no_such_user") => {}
@@ -184,7 +185,11 @@ async fn change_grants(
     Ok(rest.change_user(&entry.name, &change).await?.into_typed().warnings)
 }
 
-async fn set(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, Error> {
+async fn set(
+    rest: &RestClient,
+    entry: &EntryDifference,
+    new_key_ids: &BTreeMap<String, String>,
+) -> Result<Vec<String>, Error> {
     let name = &entry.name;
     match entry.sides() {
         EntrySides::Cluster(old, new) => {
@@ -262,7 +267,11 @@ async fn set(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, 
             role.allows = rights(&new.policy);
             role.allows.until = new.until;
             role.policies = Some(new.policies);
-            role.trusts = new.trust;
+            let with_id = |who: String| {
+                let id = who.strip_prefix("key:").and_then(|table| new_key_ids.get(table));
+                id.map_or(who, |id| format!("key:{id}"))
+            };
+            role.trusts = new.trust.into_iter().map(with_id).collect();
             role.duration_s_max = new.max_duration;
             let roles = rest.define_role(name, &role).await?.into_typed().roles;
             return Ok(roles.into_iter().flat_map(|role| role.warnings).collect());

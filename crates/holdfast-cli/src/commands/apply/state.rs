@@ -86,6 +86,9 @@ pub struct LiveState {
     pub lacks_identities: bool,
     /// The id of the root key, which has no entry, because none of its fields can be changed.
     pub root_key_id: Option<String>,
+    pub root_key_name: String,
+    /// The ids of deleted keys that another key has as its name.
+    pub deleted_key_ids: Vec<String>,
     /// The default erasure code. It and `serving_members` are known only to an operator who asks a node.
     pub default_erasure: Option<String>,
     pub serving_members: Option<usize>,

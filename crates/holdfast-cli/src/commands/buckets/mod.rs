@@ -17,11 +17,12 @@ mod website;
 
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_client::rest::KeySelection;
+use holdfast_client::s3::S3Client;
 use holdfast_client::{ErrorKind, HfUri, field};
 use holdfast_terminal::connection::{RestArgs, RestUrlArgs, S3Args};
-use holdfast_terminal::failure::Failure;
+use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::byte_size::show_bytes;
-use holdfast_terminal::print::{Printer, escape_control};
+use holdfast_terminal::print::{Printer, escape_control, note};
 use serde_json::json;
 
 use crate::commands::buckets::cors::BucketCorsArgs;
@@ -49,9 +50,9 @@ pub enum ModeArg {
 pub struct MbArgs {
     /// The bucket, as hf://BUCKET
     pub uri: HfUri,
-    /// What the bucket promises. It cannot be changed later
-    #[arg(long, value_enum, default_value_t = ModeArg::Available)]
-    pub mode: ModeArg,
+    /// What the bucket promises. It cannot be changed later. Default for a new bucket: available
+    #[arg(long, value_enum)]
+    pub mode: Option<ModeArg>,
     /// Make a replica: another cluster fills it, and clients only read it
     #[arg(long, conflicts_with = "mode")]
     pub replica: bool,
@@ -112,8 +113,9 @@ pub async fn make(mb: MbArgs, json: bool) -> Result<(), Failure> {
     let existed = s3.head_bucket(name).await.is_ok();
     match mb.mode {
         _ if mb.replica => drop(mb.rest.operator_client(&mb.s3)?.create_replica(name).await?),
-        ModeArg::Available => s3.create_bucket(name).await?,
-        ModeArg::Strict => s3.create_strict_bucket(name, existed).await?,
+        None => s3.create_bucket(name).await?,
+        Some(ModeArg::Available) => make_available(&s3, name).await?,
+        Some(ModeArg::Strict) => s3.create_strict_bucket(name, existed).await?,
     }
     let mut out = Printer::new(json);
     let text = if existed {
@@ -123,6 +125,26 @@ pub async fn make(mb: MbArgs, json: bool) -> Result<(), Failure> {
     };
     out.line(text, || json!({ "made": name, "existed": existed }))?;
     out.finish()
+}
+
+/// Creates a bucket, and reads its mode back, because S3 also answers with success if it exists and is strict.
+async fn make_available(s3: &S3Client, name: &str) -> Result<(), Failure> {
+    s3.create_bucket(name).await?;
+    match s3.is_strict_bucket(name).await {
+        Ok(false) => Ok(()),
+        Ok(true) => Err(Failure::new(
+            format!("bucket {name} exists and is strict, and its mode cannot change"),
+            format!("choose another name, or delete it first with `holdfast rb hf://{name}`"),
+        )),
+        // A key may have the right to create a bucket, but not to look at it.
+        Err(error) if error.kind == ErrorKind::Denied => {
+            note(format_args!(
+                "warning: this key may not read the mode of hf://{name}, which stays if the bucket existed"
+            ));
+            Ok(())
+        }
+        Err(error) => Err(Failure::from(error).changes(Changes::Unknown)),
+    }
 }
 
 /// Runs `holdfast rb`, which deletes a bucket, and with `--force` or `--all-versions` empties it first.

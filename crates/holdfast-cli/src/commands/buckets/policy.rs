@@ -99,6 +99,17 @@ pub async fn make_public(
 ) -> Result<RestAnswer<BucketPolicyJson>, Failure> {
     let public = public_read(name, prefix).map_err(|error| Failure::usage(error.message, "correct --prefix"))?;
     let before = rest.bucket_policy(name).await?.into_typed().policy;
+    let parsed = (before.as_ref()).and_then(|text| AccessPolicy::stored(text, PolicyHolder::Bucket(name)).ok());
+    if let Some(index) = parsed.and_then(|parsed| parsed.denial_of_public_reads(name, prefix)) {
+        return Err(Failure::new(
+            format!(
+                "hf://{name}/{prefix} cannot become public: statement {} of the bucket's policy denies all reads there \
+                 without a key",
+                index + 1
+            ),
+            format!("narrow or remove that Deny with `holdfast bucket policy {name} --set FILE`, and try again"),
+        ));
+    }
     let policy = match &before {
         Some(before) => with_statement(before, &public).ok_or_else(|| {
             let advice = format!("replace it with `holdfast bucket policy {name} --set FILE`");

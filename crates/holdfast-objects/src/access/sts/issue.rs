@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
@@ -13,6 +14,7 @@ use holdfast_s3::model::names::check_policy_name;
 use holdfast_s3::policy::dialect::{Dialect, translate_for_key};
 use holdfast_s3::policy::{AccessPolicy, IdentityAction, PolicyHolder};
 use holdfast_s3::sts::{denials_in, session_policy};
+use tracing::warn;
 
 use super::claims::CarriedClaims;
 use super::id_token::WebIdentity;
@@ -26,6 +28,7 @@ use crate::access::{Authenticator, Caller, RequestSource};
 use crate::backend::Backend;
 use crate::backend::oidc::new_stamp;
 use crate::error::OperationError;
+use crate::server::conditions::SESSION_POLICY_UNENFORCED;
 
 /// Most roles of one temporary key. With more, a console session would not fit into a cookie.
 const ROLES_MAX: usize = 10;
@@ -82,6 +85,7 @@ impl WantedKey<'_> {
         }
         let held = parent.user_rights.iter().flat_map(|rights| &rights.policies);
         token.policy = self.session_policy(backend, held.map(|held| held.policy.dialect).collect())?;
+        report_unenforced(backend, &token, parent.principal());
         Ok(token)
     }
 
@@ -163,7 +167,9 @@ impl WantedKey<'_> {
         token.policy.clone_from(&policy);
         texts.extend(named.iter().map(|policy| policy.translation.text.as_str()));
         texts.extend(policy.as_deref());
-        with_claims(token, who, &texts)
+        let token = with_claims(token, who, &texts)?;
+        report_unenforced(backend, &token, &format!("{provider}:{}", who.subject));
+        Ok(token)
     }
 
     /// Removes the roles that the client's policies deny. If none is left, fails if they deny the named role, or all.
@@ -226,6 +232,22 @@ impl WantedKey<'_> {
                 denials_of: BTreeMap::new(),
             }),
         }
+    }
+}
+
+/// Reports a session policy that cannot do what it says, for as long as its key is valid (rule I8). STS has no place
+/// for a warning, and the search of the stored policies cannot find this one, because only the client's token holds it.
+fn report_unenforced(backend: &Backend, token: &SessionToken, client: &str) {
+    let policy = (token.policy.as_ref()).and_then(|text| AccessPolicy::stored(text, PolicyHolder::AccessKey).ok());
+    let Some(flaw) = policy.as_ref().and_then(|policy| policy.flaws().next()) else {
+        return;
+    };
+    let valid_for = Duration::from_secs(token.until_s.saturating_sub(unix_ms() / 1000));
+    if (backend.conditions).count_for(valid_for, SESSION_POLICY_UNENFORCED, 1, format!("{client:.64}: {flaw}")) {
+        warn!(
+            client,
+            flaw, "a temporary key has a session policy that is not fully enforced"
+        );
     }
 }
 

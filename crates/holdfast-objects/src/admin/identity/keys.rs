@@ -14,7 +14,9 @@ use super::key_edits::{KeyChange, check_credentials, new_key};
 use super::key_rows::{self, DeletedId, named_like_user};
 use super::{Identities, rows};
 use crate::access::identity::{KeyDetails, Row, StoredUser, USER_PREFIX, UserKind};
-use crate::access::keys::{belongs_to, end_self_management, is_user, is_user_name, keys_where, live_key};
+use crate::access::keys::{
+    belongs_to, deleted_ids_in_names, end_self_management, is_user, is_user_name, keys_where, live_key,
+};
 use crate::admin::secrets::end_sessions;
 use crate::error::RequestError;
 
@@ -33,6 +35,11 @@ impl Identities<'_> {
             key.state != KeyState::Deleted && row.is_none_or(|row| belongs_to(key, row))
         });
         Ok(keys)
+    }
+
+    /// The ids of deleted keys that one of the `live` keys has as its name.
+    pub async fn deleted_ids_in_names(&self, live: &[AccessKey]) -> AdminResult<Vec<String>> {
+        Ok(deleted_ids_in_names(self.backend, live, &|_| true).await?)
     }
 
     /// Lists a user's keys, from the cached registry if its lease is valid. A user that does not exist has no keys.

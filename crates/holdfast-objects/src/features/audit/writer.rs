@@ -13,7 +13,7 @@ use holdfast_node::clock::unix_us;
 use metrics::{counter, describe_counter};
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::batch::SealedBatch;
@@ -25,6 +25,7 @@ use crate::access::audit_record::{AuditRecord, RECORDS_DROPPED};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::features::FeatureState;
+use crate::server::conditions::DROPS_SHOW_FOR;
 
 /// How often a busy server flushes its audit buffer. More batches would make searches slower.
 const WRITE_EVERY: Duration = Duration::from_secs(2);
@@ -33,8 +34,6 @@ const GATHER_FOR: Duration = Duration::from_millis(200);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long a shutdown waits for the last audit batches to be stored.
 const LAST_WRITE_MAX: Duration = Duration::from_secs(5);
-/// How long after the last dropped audit record the status still shows the drops.
-const DROPS_SHOW_FOR: Duration = Duration::from_secs(15 * 60);
 const WRITES_AT_ONCE: usize = 4;
 
 const RECORDS_METRIC: &str = "holdfast_audit_records_total";
@@ -81,8 +80,6 @@ impl AuditWriter {
 
 async fn run(backend: Arc<Backend>, mut stopped: oneshot::Receiver<()>) {
     let (buffer, mut next_write) = (&FeatureState::of(&backend).audit_buffer, Instant::now());
-    // How many records were dropped lately, and when the status stops showing them.
-    let mut shown: Option<(u64, Instant)> = None;
     let mut is_stopping = false;
     while !is_stopping {
         let due = async {
@@ -91,11 +88,6 @@ async fn run(backend: Arc<Backend>, mut stopped: oneshot::Receiver<()>) {
         };
         tokio::select! {
             () = due => {}
-            () = sleep_until(shown.map_or(next_write, |(_, until)| until)), if shown.is_some() => {
-                backend.conditions.clear(AUDIT_DROPPED);
-                shown = None;
-                continue;
-            }
             _ = &mut stopped => is_stopping = true,
         }
         next_write = Instant::now() + WRITE_EVERY;
@@ -103,9 +95,7 @@ async fn run(backend: Arc<Backend>, mut stopped: oneshot::Receiver<()>) {
         if let Some((_, why)) = drops.last() {
             let count: u64 = drops.iter().map(|(count, _)| count).sum();
             counter!(DROPPED_METRIC).increment(count);
-            let total = count + shown.map_or(0, |(earlier, _)| earlier);
-            shown = Some((total, Instant::now() + DROPS_SHOW_FOR));
-            if backend.conditions.raise(AUDIT_DROPPED, total, why) {
+            if backend.conditions.count_for(DROPS_SHOW_FOR, AUDIT_DROPPED, count, why) {
                 warn!(count, why, "audit records were dropped; see `holdfast audit status`");
             }
         }

@@ -40,6 +40,18 @@ pub fn kept_versions_days(configuration: &Value, prefix: &str) -> Option<u64> {
     rule["NoncurrentVersionExpiration"]["NoncurrentDays"].as_u64()
 }
 
+/// The enabled rules that remove old versions sooner than the rule of [`keep_versions`] for the whole bucket does, each
+/// with its id and its days. Without that rule, these are all rules that remove old versions.
+pub fn shorter_version_rules(configuration: &Value) -> Vec<(&str, u64)> {
+    let kept_days = kept_versions_days(configuration, "").unwrap_or(u64::MAX);
+    let rules = configuration["Rules"].as_array().into_iter().flatten();
+    let shorter = rules.filter(|rule| rule["Status"] == "Enabled").filter_map(|rule| {
+        let days = rule["NoncurrentVersionExpiration"]["NoncurrentDays"].as_u64()?;
+        (days < kept_days).then(|| (rule["ID"].as_str().unwrap_or_default(), days))
+    });
+    shorter.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::LIFECYCLE;

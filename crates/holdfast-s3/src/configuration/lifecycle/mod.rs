@@ -16,7 +16,7 @@ use crate::encoding::time::http_date;
 use crate::encoding::url::encode_component;
 use crate::error::ErrorCode::NoSuchLifecycleConfiguration;
 use crate::model::tags::Tags;
-pub use kept_versions::{keep_versions, kept_versions_days};
+pub use kept_versions::{keep_versions, kept_versions_days, shorter_version_rules};
 pub(crate) use parse::{mistakes, warnings};
 
 pub const DAY_MS: u64 = 86_400_000;

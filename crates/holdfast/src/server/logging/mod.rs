@@ -5,7 +5,7 @@
 
 mod output;
 
-pub use output::set_metric;
+pub use output::publish_drops;
 
 use std::io::IsTerminal;
 use std::path::Path;

@@ -11,11 +11,12 @@
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
-use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use holdfast_api::http::ACCESS_TARGET;
+use holdfast_objects::server::conditions::{DROPS_SHOW_FOR, LOG_DROPPED, MemberConditions};
 use tracing::{Level, Metadata, warn};
 use tracing_subscriber::fmt::MakeWriter;
 
@@ -91,6 +92,8 @@ struct Queue {
     dropped_count: u64,
     /// How many of the dropped lines the log itself has reported.
     reported_count: u64,
+    /// Where the status learns of dropped lines. A launcher has none, nor has a server that is still starting.
+    conditions: Option<Arc<MemberConditions>>,
 }
 
 impl Queue {
@@ -101,6 +104,7 @@ impl Queue {
             writer: WriterState::NotStarted,
             dropped_count: 0,
             reported_count: 0,
+            conditions: None,
         }
     }
 
@@ -140,7 +144,14 @@ impl Queue {
 
     fn count_dropped(&mut self, line_count: u64) {
         self.dropped_count += line_count;
+        self.publish_dropped(line_count);
+    }
+
+    fn publish_dropped(&self, new_count: u64) {
         metrics::counter!(DROPPED_METRIC).absolute(self.dropped_count);
+        if let Some(conditions) = self.conditions.as_ref().filter(|_| new_count > 0) {
+            conditions.count_for(DROPS_SHOW_FOR, LOG_DROPPED, new_count, "");
+        }
     }
 
     /// Takes the number of dropped lines to report. That waits until the queue is half empty, or a slow log would
@@ -244,13 +255,16 @@ pub(super) fn print(text: &str) {
     queue.wake_writer();
 }
 
-/// Sets the metric of dropped lines, also to 0. Call this once the front ends have installed their recorder.
-pub fn set_metric() {
+/// Makes dropped lines show in the status and in their metric, which also exists at 0. Call this once the front ends
+/// have installed their recorder.
+pub fn publish_drops(conditions: Arc<MemberConditions>) {
     metrics::describe_counter!(
         DROPPED_METRIC,
         "Log lines that were dropped, because standard error did not take them in time."
     );
-    queue().count_dropped(0);
+    let mut queue = queue();
+    queue.conditions = Some(conditions);
+    queue.publish_dropped(queue.dropped_count);
 }
 
 /// The queue of standard error, as a writer for `tracing`.

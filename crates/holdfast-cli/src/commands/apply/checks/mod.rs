@@ -199,8 +199,8 @@ impl EntryCheck<'_> {
                 ),
             ),
             Section::Keys => (
-                format!("no key will have the id {name}"),
-                "name a key by its `id`".to_owned(),
+                format!("no key will have the name or id {name}"),
+                format!("declare [{}]", section.title(name)),
             ),
             _ => {
                 let title = section.title(name);
@@ -373,6 +373,7 @@ impl EntryCheck<'_> {
         }
         for who in &new.trust {
             match who.splitn(3, ':').collect::<Vec<_>>()[..] {
+                ["key", table] if self.entry.trusted_new_keys.iter().any(|new| new == table) => {}
                 ["key", id] => self.reference("trust", Section::Keys, id),
                 ["user", name] if !name.is_empty() => {}
                 ["group" | "subject", provider, name] if !name.is_empty() && !name.contains('*') => {
@@ -381,7 +382,7 @@ impl EntryCheck<'_> {
                 _ => self.refuse(
                     "trust",
                     format!("a role cannot trust {who:.80}"),
-                    "write key:ID, user:NAME, group:PROVIDER:GROUP or subject:PROVIDER:SUBJECT, without wildcards",
+                    "write key:KEY, user:NAME, group:PROVIDER:GROUP or subject:PROVIDER:SUBJECT, without wildcards",
                 ),
             }
         }

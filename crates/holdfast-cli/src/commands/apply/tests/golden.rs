@@ -148,7 +148,7 @@ async fn sent(node: &StubNode, rest: &RestClient, all: &[EntryDifference]) -> Ve
         for planned in phase {
             for step in &planned.steps {
                 // Only the request is compared, so it does not matter that some answers of the stub are incomplete.
-                let _ = requests::send(rest, planned.entry, planned.entry.id(), step).await;
+                let _ = requests::send(rest, planned.entry, planned.entry.id(), step, &[].into()).await;
             }
             output.extend(node.writes.lock().drain(..).map(|request| format!("    {request}")));
         }
