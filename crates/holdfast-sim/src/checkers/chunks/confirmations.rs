@@ -15,7 +15,7 @@ use holdfast_core::wire::message::{ComparisonSubject, Envelope, Message, OpId};
 use holdfast_core::wire::piece_message::{HeldPieces, MakeOutcome, PieceReply, PieceRequest};
 
 use crate::checkers::chunks::pieces::is_recoverable;
-use crate::checkers::layouts::fences::{Request, stamp_of};
+use crate::checkers::layouts::fences::{Arrivals, stamp_of};
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::trace_text;
@@ -92,7 +92,7 @@ impl World {
         &mut self,
         monitor: &mut Monitor,
         (member, asker): (usize, NodeId),
-        request: &Request,
+        request: &Arrivals,
         sent: &Envelope,
     ) {
         let (ends, stamp) = ((asker, self.ids[member]), stamp_of(&sent.header));
@@ -144,55 +144,69 @@ impl World {
                         .note(ends, stamp, chunk, Validity::WithinLayout);
                 }
             }
-            (Message::PieceReply { op, reply }, asked) => match (&**reply, asked) {
-                (PieceReply::Confirmed(digests), Some(Message::Piece { ask, .. })) => {
-                    let PieceRequest::Confirm(wanted) = &**ask else { return };
-                    for (wanted, digest) in wanted.iter().zip(digests).filter_map(|(one, of)| Some((one, (*of)?))) {
-                        // Strays that wait for one home are offered to the others again and again.
-                        let is_repeated = self
-                            .rules
-                            .claims
-                            .confirmations
-                            .validity(ends, stamp, wanted.id.chunk)
-                            .is_some();
-                        if is_repeated && self.flaw_of(member, wanted.id).is_none() {
-                            monitor.kept(Promise::PieceClaimsTrue);
-                        } else {
-                            self.check_confirmation(monitor, member, (wanted.id.chunk, digest), request, stamp);
-                        }
-                        self.rules
-                            .claims
-                            .confirmations
-                            .note(ends, stamp, wanted.id.chunk, Validity::WhileConnected);
-                    }
-                }
-                (PieceReply::Made(chunk, MakeOutcome::Confirmed(digest)), _) => {
-                    self.check_confirmation(monitor, member, (*chunk, *digest), request, stamp);
-                    self.rules
-                        .claims
-                        .confirmations
-                        .note(ends, stamp, *chunk, Validity::WhileConnected);
-                }
-                (PieceReply::Made(chunk, MakeOutcome::Short), _) => self.check_short(monitor, member, *chunk),
-                (PieceReply::Survey { pass, result: Ok(held) }, Some(Message::Piece { ask, .. })) => {
-                    let PieceRequest::Survey { partition, chunk, .. } = **ask else {
-                        return;
-                    };
-                    monitor.report(
-                        self.now_us,
-                        Promise::SurveysTrue,
-                        self.check_survey(member, (partition, chunk), held),
-                    );
-                    let passes = self
+            (Message::PieceReply { .. }, _) => self.check_piece_reply(monitor, (member, asker), request, sent),
+            _ => {}
+        }
+    }
+
+    fn check_piece_reply(
+        &mut self,
+        monitor: &mut Monitor,
+        (member, asker): (usize, NodeId),
+        request: &Arrivals,
+        sent: &Envelope,
+    ) {
+        let Message::PieceReply { op, reply } = &sent.message else {
+            return;
+        };
+        let (ends, stamp) = ((asker, self.ids[member]), stamp_of(&sent.header));
+        match (&**reply, request.messages.first()) {
+            (PieceReply::Confirmed(digests), Some(Message::Piece { ask, .. })) => {
+                let PieceRequest::Confirm(wanted) = &**ask else { return };
+                for (wanted, digest) in wanted.iter().zip(digests).filter_map(|(one, of)| Some((one, (*of)?))) {
+                    // Strays that wait for one home are offered to the others again and again.
+                    let is_repeated = self
                         .rules
                         .claims
                         .confirmations
-                        .calm_surveys
-                        .entry((ends.0, ends.1, stamp, chunk));
-                    passes.or_default().extend((!held.is_busy).then_some((*op, *pass)));
+                        .validity(ends, stamp, wanted.id.chunk)
+                        .is_some();
+                    if is_repeated && self.flaw_of(member, wanted.id).is_none() {
+                        monitor.kept(Promise::PieceClaimsTrue);
+                    } else {
+                        self.check_confirmation(monitor, member, (wanted.id.chunk, digest), request, stamp);
+                    }
+                    self.rules
+                        .claims
+                        .confirmations
+                        .note(ends, stamp, wanted.id.chunk, Validity::WhileConnected);
                 }
-                _ => {}
-            },
+            }
+            (PieceReply::Made(chunk, MakeOutcome::Confirmed(digest)), _) => {
+                self.check_confirmation(monitor, member, (*chunk, *digest), request, stamp);
+                self.rules
+                    .claims
+                    .confirmations
+                    .note(ends, stamp, *chunk, Validity::WhileConnected);
+            }
+            (PieceReply::Made(chunk, MakeOutcome::Short), _) => self.check_short(monitor, member, *chunk),
+            (PieceReply::Survey { pass, result: Ok(held) }, Some(Message::Piece { ask, .. })) => {
+                let PieceRequest::Survey { partition, chunk, .. } = **ask else {
+                    return;
+                };
+                monitor.report(
+                    self.now_us,
+                    Promise::SurveysTrue,
+                    self.check_survey(member, (partition, chunk), held),
+                );
+                let passes = self
+                    .rules
+                    .claims
+                    .confirmations
+                    .calm_surveys
+                    .entry((ends.0, ends.1, stamp, chunk));
+                passes.or_default().extend((!held.is_busy).then_some((*op, *pass)));
+            }
             _ => {}
         }
     }
@@ -222,7 +236,7 @@ impl World {
     }
 
     /// Checks a member that acknowledges the write of a piece.
-    fn find_unstored(&self, member: usize, id: PieceId, is_hinted: bool, request: &Request) -> Option<String> {
+    fn find_unstored(&self, member: usize, id: PieceId, is_hinted: bool, request: &Arrivals) -> Option<String> {
         let disk = &self.members[member].disk;
         if !disk.history.has_verified_since(id, request.arrived_us) && self.flaw_of(member, id).is_some() {
             return Some(format!("n{member} acknowledges {}, which it has not stored", name(id)));
@@ -248,7 +262,7 @@ impl World {
         monitor: &mut Monitor,
         member: usize,
         (chunk, digest): (ChunkId, ChecksumsDigest),
-        request: &Request,
+        request: &Arrivals,
         stamp: LayoutStamp,
     ) {
         let (disk, layout) = (

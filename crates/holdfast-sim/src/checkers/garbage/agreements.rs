@@ -18,7 +18,7 @@ use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::message::Message;
 
 use crate::checkers::garbage::names::is_named;
-use crate::checkers::layouts::fences::Request;
+use crate::checkers::layouts::fences::Arrivals;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::world::World;
@@ -64,7 +64,7 @@ impl World {
         &mut self,
         monitor: &mut Monitor,
         (member, collector): (usize, NodeId),
-        request: &Request,
+        request: &Arrivals,
         reply: &Message,
     ) {
         let Message::GcReply { result: Ok(reply), .. } = reply else {

@@ -89,7 +89,7 @@ impl Exchange {
 
 /// All arrivals of a request at one process.
 #[derive(Debug)]
-pub struct Request {
+pub struct Arrivals {
     /// When it first arrived.
     pub arrived_us: u64,
     /// The last batch that the disk had written by then.
@@ -107,12 +107,12 @@ pub struct Request {
 
 /// The requests that have reached one process, by sender.
 #[derive(Debug, Default)]
-pub struct Requests(BTreeMap<(NodeId, OpId, Exchange), Request>);
+pub struct Requests(BTreeMap<(NodeId, OpId, Exchange), Arrivals>);
 
 impl Requests {
     /// The request that a successful reply answers.
     #[must_use]
-    pub fn answered_by(&self, asker: NodeId, reply: &Message) -> Option<&Request> {
+    pub fn answered_by(&self, asker: NodeId, reply: &Message) -> Option<&Arrivals> {
         let (op, exchange) = Exchange::of_reply(reply)?;
         self.0.get(&(asker, op, exchange))
     }
@@ -207,7 +207,7 @@ impl World {
             commit_deadline_ms(message).is_some_and(|deadline_ms| self.has_surely_passed(member, deadline_ms));
         let unconfirmable = is_needed.then(|| self.unconfirmable_items(member, message));
         let requests = &mut self.rules.claims.requests[member].0;
-        let request = requests.entry((asker, op, exchange)).or_insert_with(|| Request {
+        let request = requests.entry((asker, op, exchange)).or_insert_with(|| Arrivals {
             arrived_us: self.now_us,
             last_write: of.disk.store.last_write(),
             stamps: Vec::new(),
@@ -237,7 +237,7 @@ impl World {
     }
 
     /// Checks that a member was allowed to serve the request that it answers.
-    pub(crate) fn check_fences(&self, monitor: &mut Monitor, member: usize, request: &Request, reply: &Envelope) {
+    pub(crate) fn check_fences(&self, monitor: &mut Monitor, member: usize, request: &Arrivals, reply: &Envelope) {
         let Some(node) = self.node_of(member) else { return };
         let (stamp, message) = (stamp_of(&reply.header), &reply.message);
         let mut judge = |promise, holds: bool, what: &str| {

@@ -22,7 +22,7 @@ use holdfast_core::wire::message::{Message, MultipartRow};
 use holdfast_core::wire::request::{self, Answer, ClientRequest, UploadState, UploadStep};
 
 use crate::checkers::garbage::forgotten::upload_key_of;
-use crate::checkers::layouts::fences::Request;
+use crate::checkers::layouts::fences::Arrivals;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::world::disk_history::RowWrite;
@@ -136,7 +136,7 @@ impl World {
     }
 
     /// Checks a member that acknowledges rows of uploads, or the rows of a former home.
-    pub(crate) fn check_row_claim(&self, monitor: &mut Monitor, member: usize, request: &Request, reply: &Message) {
+    pub(crate) fn check_row_claim(&self, monitor: &mut Monitor, member: usize, request: &Arrivals, reply: &Message) {
         let disk = &self.members[member].disk;
         let (records, multipart) = match (request.messages.first(), reply) {
             (Some(Message::WriteMultipart { rows, .. }), _) => (&[][..], rows),

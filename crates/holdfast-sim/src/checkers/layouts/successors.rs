@@ -17,7 +17,7 @@ use holdfast_core::wire::layout_message::{LayoutReply, LayoutReport};
 use holdfast_core::wire::message::{Envelope, Message, OpId};
 use holdfast_core::wire::round_message::RoundReply;
 
-use crate::checkers::layouts::fences::{Request, stamp_of};
+use crate::checkers::layouts::fences::{Arrivals, stamp_of};
 use crate::checkers::layouts::moved_rows::has_had;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
@@ -26,11 +26,14 @@ use crate::world::World;
 /// The spaces that a new home copies from the old homes.
 const FILLED_SPACES: [Space; 4] = [Space::Rows, Space::Uploads, Space::Parts, Space::Registers];
 
+/// The space, the key and the value of a row.
+type SourceRow = (Space, Vec<u8>, Bytes);
+
 /// What new homes must copy, and from whom they have.
 #[derive(Debug, Default)]
 pub struct FillSources {
     /// The rows that each member had synced when it adopted the newest joint layout.
-    rows: BTreeMap<(LayoutStamp, NodeId), Vec<(Space, Vec<u8>, Bytes)>>,
+    rows: BTreeMap<(LayoutStamp, NodeId), Vec<SourceRow>>,
     /// The sources whose last page has reached each member, by layout.
     copied: BTreeSet<(LayoutStamp, usize, NodeId)>,
     /// The reports of being filled that have been judged, each with the values of N that it names.
@@ -76,7 +79,7 @@ impl World {
         &mut self,
         monitor: &mut Monitor,
         member: usize,
-        request: &Request,
+        request: &Arrivals,
         sent: &Envelope,
     ) {
         let Message::LayoutReply { op, result: Ok(reply) } = &sent.message else {
