@@ -51,7 +51,7 @@ listed_enum! {
         HintsRead,
         /// A listing shows what gets would find (rule Q4).
         ListingsMatch,
-        /// A member's reply to a listing has every live key of the range that it has scanned (rules Q4, X3).
+        /// A member's reply to a listing has every row of the range that it has scanned (rules Q4, V3, X3).
         ScansComplete,
         /// Chunks are removed only if no disk names them (rules D10, G1).
         LiveChunksKept,
@@ -167,8 +167,38 @@ listed_enum! {
         GateHeld,
         /// A get without a quorum of homes answers only if observers vouch for the silent homes (rule Q6).
         AbsenceProven,
-        /// A home confirms an acceptance only after it has synced it (rule C1).
+        /// A home confirms a promise, an acceptance or a commit only after it has synced all of it (rules C1, C3, C8).
         VotesSynced,
+        /// A member confirms a record, a hint, an upload or a part only after it has synced all of it (rules Q1, H1, D9).
+        WritesSynced,
+        /// A reply to a read or a prepare shows what the member's disk holds (rules Q3, V3, C1, C8).
+        RepliesFaithful,
+        /// A read is answered only after R homes of each set have replied, and has what they held (rules Q3, Q4, L3).
+        ReadQuorums,
+        /// No batch takes back what a record, a hint, an upload or a part had (rules D3, D9, V2, V6).
+        RowsGrow,
+        /// A record and its small bodies change in one batch, and travel together (rule D3).
+        RecordsWhole,
+        /// A member's registry has the entry that it has just stored (rule B3).
+        RegistryFits,
+        /// A home keeps its register, and its proposal until that is committed (rules C5, C7).
+        RegistersKept,
+        /// A home confirms no write that a closed bucket or upload, new settings or a lock forbid (rules B5, D9, V4, V8).
+        FencesKept,
+        /// A home answers a strict read, or a write that a round may hide, only after that round (rules C5, C9).
+        RoundsAwaited,
+        /// A proposal continues every chosen one with a lower ballot (rules C1, C8, V7).
+        ChosenContinued,
+        /// A round counts no vote for longer than a home waits after it has lost one (rule C6).
+        VotesFresh,
+        /// The coordinator of a write leaves a hint for each home that has missed it (rule H4).
+        HintsLeft,
+        /// A new sibling has its coordinator's time as its tick, or else as its date (rule D1).
+        DatesRight,
+        /// A node issues a dot only below a bound that it has synced (rule D1).
+        TicksBounded,
+        /// A forwarded write has one home with a go-ahead at a time, and that home keeps to it (rule D7).
+        GoAheadsKept,
         /// A proposal carries the last round's receipts until a majority of the homes has stored them (rule C8).
         ReceiptsKept,
         /// A lost disk counts again only after it has copied from half of the homes of each partition (rule S2).

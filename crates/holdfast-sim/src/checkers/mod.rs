@@ -15,6 +15,7 @@ pub mod layouts;
 pub mod members;
 pub mod reads;
 pub mod records;
+pub mod replicas;
 pub mod responsive;
 pub mod rounds;
 pub mod steps;

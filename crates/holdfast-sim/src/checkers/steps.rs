@@ -25,13 +25,14 @@ use crate::checkers::layouts::epochs;
 use crate::checkers::layouts::fills::Fills;
 use crate::checkers::layouts::handovers::Handover;
 use crate::checkers::reads::observers::Sighting;
-use crate::checkers::reads::scans::AskedWalks;
 use crate::checkers::reads::sloppy::ReadEvidence;
 use crate::checkers::records::catching_up::Differences;
 use crate::checkers::records::puts::PutsSeen;
 use crate::checkers::records::repairs::RepairReads;
 use crate::checkers::records::stand_ins::Refusals;
-use crate::checkers::records::{dots, durable, hosts};
+use crate::checkers::records::{dots, hosts};
+use crate::checkers::replicas::StepChecks;
+use crate::checkers::replicas::forwards::Forwards;
 use crate::checkers::rounds::judged::Promises;
 use crate::checkers::rounds::registers::RegisterRepairs;
 use crate::checkers::rounds::votes::SyncedVotes;
@@ -56,7 +57,9 @@ pub(crate) struct RuleEvidence {
     pub(crate) questions: Questions,
     pub(crate) gates: Gates,
     pub(crate) repairs: RepairReads,
-    pub(crate) walks: AskedWalks,
+    pub(crate) replicas: StepChecks,
+    /// By member, and last for the gateway.
+    pub(crate) forwards: Vec<Forwards>,
     /// By member, and last for the gateway.
     pub(crate) puts: Vec<PutsSeen>,
     /// By member and peer.
@@ -83,7 +86,8 @@ impl RuleEvidence {
             questions: Questions::default(),
             gates: Gates::default(),
             repairs: RepairReads::default(),
-            walks: AskedWalks::default(),
+            replicas: StepChecks::default(),
+            forwards: (0..=members).map(|_| Forwards::default()).collect(),
             puts: (0..=members).map(|_| PutsSeen::default()).collect(),
             sightings: vec![vec![Sighting::default(); members]; members],
             fills: vec![Fills::default(); members],
@@ -103,6 +107,7 @@ impl RuleEvidence {
             .iter_mut()
             .for_each(|sighting| sighting.restart(now_us));
         self.puts[member] = PutsSeen::default();
+        self.replicas.note_start(NodeId(member as u64 + 1));
         self.fills[member] = Fills::default();
         self.handovers[member] = None;
         self.differences.note_start(member);
@@ -235,10 +240,9 @@ impl World {
         // A step may change the layout after it has sent a message, and a reply may wait for a sync.
         let is_current = (sent.header.era, sent.header.epoch) == (layout.stamp().era, layout.epoch());
         match &sent.message {
-            Message::Round { op, ask } if is_current => {
+            Message::Round { ask, .. } if is_current => {
                 monitor.judge(now_us, Promise::MajorityVoted, rules.votes.check_request(layout, ask));
                 if let RoundRequest::Accept(round, proposal) = &**ask {
-                    rules.votes.note_accept(from, *op, round);
                     monitor.judge(
                         now_us,
                         Promise::ReceiptsKept,
@@ -249,10 +253,6 @@ impl World {
             Message::Round { ask, .. } if matches!(**ask, RoundRequest::Accept(..) | RoundRequest::Commit(..)) => {
                 monitor.decline(Promise::MajorityVoted, LAYOUT_CHANGED)
             }
-            Message::RoundReply {
-                op,
-                result: Ok(RoundReply::Stored),
-            } => monitor.judge(now_us, Promise::VotesSynced, rules.votes.check_stored(of.id, to, *op)),
             Message::Layout { op, ask } => match &**ask {
                 LayoutRequest::Prepare(ballot) => rules.choices.note_prepare(from, *op, *ballot),
                 LayoutRequest::Accept(ballot, next) => {
@@ -296,11 +296,6 @@ impl World {
                     .collect();
                 monitor.row_handed_over(self.now_us, NodeIx(member), &change, &homes);
                 continue;
-            }
-            for home in change.settled_homes.iter().filter(|home| is_home(home)) {
-                if let Some(home) = self.ids.iter().position(|id| id == home) {
-                    monitor.hint_settled(self.now_us, &change, NodeIx(home));
-                }
             }
             let judgement = self.begun_by_a_wrong_clock(monitor, member, cause, &change);
             monitor.judge(self.now_us, Promise::RightClockFirst, judgement);
@@ -353,7 +348,8 @@ impl World {
         self.check_rules_of_message(monitor, from, to, envelope);
         self.check_evidence(monitor, from, to, &envelope.message);
         self.check_claims(monitor, from, self.id_of(to), envelope);
-        self.check_listing_reply(monitor, from, to, &envelope.message);
+        self.check_forwarding(monitor, from, envelope);
+        self.note_cut_scans(monitor, from, to, &envelope.message);
     }
 
     /// Checks an answer as it leaves its node for a client.
@@ -389,7 +385,7 @@ impl World {
         if let Answer::Put(outcome) = answer
             && let Some((write, w)) = in_flight.and_then(|at| at.write)
         {
-            self.check_ack(monitor, write, w, outcome);
+            self.check_hosts_of_ack(monitor, write, w, outcome);
             let layout = monitor.truth.layout_of(outcome).unwrap_or(&self.layout);
             // A write waits for a second zone for half of its time. Clocks drift, so the check leaves a margin.
             let judgement = if layout.settings().zones.rule == ZoneRule::Ignored {
@@ -421,12 +417,12 @@ impl World {
         }
     }
 
-    fn check_ack(&self, monitor: &mut Monitor, write: crate::truth::WriteIx, w: u8, outcome: &PutOutcome) {
+    fn check_hosts_of_ack(&self, monitor: &mut Monitor, write: crate::truth::WriteIx, w: u8, outcome: &PutOutcome) {
         let key = monitor.truth.write(write).key;
-        let found = durable::check_ack(&monitor.truth, key, outcome, w, &self.ids).or_else(|| {
-            let hosts = Some(&self.plan.hosts).filter(|hosts| !hosts.is_empty())?;
-            hosts::check_ack(&monitor.truth, key, outcome, w, hosts)
-        });
+        if self.plan.hosts.is_empty() {
+            return;
+        }
+        let found = hosts::check_ack(&monitor.truth, key, outcome, w, &self.plan.hosts);
         monitor.report(self.now_us, Promise::SyncedAcks, found);
     }
 }

@@ -15,11 +15,11 @@ use holdfast_core::wire::request::{List, ListOutcome, Listed, PageEntry, PutOutc
 use crate::checkers::chunks::uploads;
 use crate::checkers::reads::listing;
 use crate::checkers::records::acked_kept::{self, AckScope};
-use crate::checkers::records::{contexts, dots, durable, hosts, lives, replaced};
+use crate::checkers::records::{contexts, dots, hosts, lives, replaced};
 use crate::monitor::Monitor;
 use crate::trace::{Trace, TraceDetail};
 use crate::truth::chunks::bytes_of;
-use crate::truth::{ClientContext, KeyIx, NodeIx, WriteIx, WrittenObject};
+use crate::truth::{ClientContext, KeyIx, WriteIx, WrittenObject};
 
 const HOMES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -264,62 +264,6 @@ fn a_dot_names_one_value() {
     assert!(dots::check_sibling(truth, key, &other).is_some());
     other.dot.tick = Tick(3);
     assert!(dots::check_sibling(truth, key, &other).is_some(), "nobody issued it");
-}
-
-#[test]
-fn an_answer_needs_synced_copies_the_coordinators_among_them() {
-    let mut history = History::new();
-    let key = history.key("k");
-    let made = history.make(key, false, None);
-    let outcome = |coordinator| PutOutcome {
-        dot: made.sibling.dot,
-        context: Context::new(),
-        etag: String::new(),
-        siblings: 1,
-        coordinator,
-        preference_list: HOMES.to_vec(),
-        written: HOMES.to_vec(),
-        pending: Vec::new(),
-        down: Vec::new(),
-        hinted: Vec::new(),
-        clocks: Vec::new(),
-        version: VersionId::NULL,
-    };
-    let seq = holdfast_core::types::storage::WriteSeq(1);
-    for node in [NodeIx(0), NodeIx(1)] {
-        history.monitor.truth.copies[node.0].written(seq, key, Space::Rows, context(&[made.sibling.dot]));
-    }
-    let check = |history: &History, coordinator| {
-        durable::check_ack(&history.monitor.truth, key, &outcome(coordinator), 2, &HOMES)
-    };
-    history.monitor.truth.copies[1].synced(seq);
-    assert!(check(&history, HOMES[1]).is_some(), "one copy is not two");
-    history.monitor.truth.copies[0].synced(seq);
-    assert_eq!(check(&history, HOMES[0]), None);
-    assert!(check(&history, HOMES[2]).is_some(), "its own copy is not synced");
-}
-
-#[test]
-fn a_hint_is_kept_until_its_home_has_had_all_of_it() {
-    let mut history = History::new();
-    let key = history.key("k");
-    let made = history.make(key, false, None);
-    let hint = record(&[&made]);
-    let home = NodeIx(1);
-    let check = |history: &History| durable::check_hint_settled(&history.monitor.truth, key, &hint, home);
-    let seq = holdfast_core::types::storage::WriteSeq(1);
-    history.monitor.truth.copies[1].written(seq, key, Space::Rows, hint.context().clone());
-    assert!(check(&history).is_some(), "written is not synced");
-    history.monitor.truth.copies[1].synced(seq);
-    assert_eq!(check(&history), None);
-    history.monitor.truth.copies[1].written(
-        holdfast_core::types::storage::WriteSeq(2),
-        key,
-        Space::Rows,
-        Context::new(),
-    );
-    history.monitor.truth.copies[1].synced(holdfast_core::types::storage::WriteSeq(2));
-    assert_eq!(check(&history), None, "what was forgotten since is another rule's");
 }
 
 #[test]

@@ -16,6 +16,7 @@ pub mod chosen;
 pub mod chunks;
 mod durable;
 mod index_set;
+pub mod row_history;
 mod uploads;
 pub mod versions;
 

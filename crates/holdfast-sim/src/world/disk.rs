@@ -24,12 +24,14 @@ use super::findings::{Findings, Item};
 use super::read_watch::ReadWatch;
 use super::worklists::WorklistLog;
 use crate::observation::{RoundKey, RowChange, VersionRows, VoteChange, version_rows};
+use crate::truth::row_history::RowHistory;
 
 /// An in-memory store that logs its writes until somebody takes the log.
 #[derive(Debug, Default)]
 pub struct RecordingDisk {
     pub store: MemoryStore,
     pub reads: ReadWatch,
+    pub(crate) past_rows: RowHistory,
     /// The stamp that its node had before the present step.
     pub stamp: Option<LayoutStamp>,
     /// The keys of all rows that have rotted on it.
@@ -248,6 +250,7 @@ impl Storage for RecordingDisk {
 
     fn write(&mut self, batch: Batch) -> WriteSeq {
         let seq = WriteSeq(self.store.last_write().0 + 1);
+        self.past_rows.note_batch(&self.store, seq, &batch);
         for (space, key, value) in &batch.changes {
             self.reads.written(*space, key);
             if *space == Space::Rows && value.is_some() && self.store.get(*space, key) == Err(ReadError::Corrupt) {

@@ -29,6 +29,7 @@ impl World {
         if self.members[member].is_down() {
             return;
         }
+        self.check_replica_step(monitor, member, &effects);
         self.check_step(monitor, member, cause);
         let mut loads = Vec::new();
         for effect in effects {
@@ -304,10 +305,10 @@ impl World {
             format!("n{to} <- n{from}: {}", trace_text::envelope(&envelope))
         });
         self.contacts[to][from].heard_us = self.now_us;
+        self.rules.forwards[to].note_arrival(&envelope.message);
         if self.is_gateway(to) {
             return self.gateway_receives(monitor, from, envelope);
         }
-        self.note_walk(from, to, &envelope.message);
         self.lower_list_limit(monitor, &mut envelope.message);
         self.fail_read_of_register(monitor, to, &mut envelope.message);
         self.note_for_rules(from, to, &envelope.message);

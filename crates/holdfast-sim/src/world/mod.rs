@@ -506,6 +506,7 @@ impl World {
         self.note_sloppy_request(token, &request);
         self.note_store_request(monitor, token, &request.what);
         self.note_upload_request(token, &request);
+        self.rules.forwards[member].note_request(&request);
         if self.is_gateway(member) {
             self.rules.puts[self.members.len()].note_request(&request);
             self.feed_gateway(monitor, GatewayInput::Client(token, request));
@@ -545,6 +546,7 @@ impl World {
         };
         let cause = Cause::of(&input, node);
         self.note_put_input(member, &input);
+        self.note_replica_input(member, &input);
         self.feed_loaded(monitor, member, input, cause, LoadedRows::default(), None);
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::leave_hints::MissedHomes;
+use crate::coordinators::put::ask::is_sloppy;
 use crate::coordinators::put::{Phase, PutOp};
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -41,6 +42,16 @@ impl PutOp {
             step,
             step.disk().is_synced(self.fan_out.dot_written_in),
             "rule Q1: the coordinator syncs its dot before it acknowledges"
+        );
+        invariant!(
+            step,
+            !self.wants_second_fan_out(step),
+            "rule D4: a blind write rises above what homes have shown before it is acknowledged"
+        );
+        invariant!(
+            step,
+            is_sloppy(&self.request.settings, &self.request.multipart) || self.fan_out.tally.is_met_by_homes(),
+            "rules Q1, D9: only a put to a sloppy bucket counts stand-ins"
         );
         let outcome = PutOutcome {
             dot: self.sibling.dot,

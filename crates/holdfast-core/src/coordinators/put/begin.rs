@@ -19,6 +19,7 @@ use crate::types::bucket::BucketSettings;
 use crate::types::content::Content;
 use crate::types::context::Context;
 use crate::types::ids::{Dot, NodeId, RequestId, Tick, VersionId};
+use crate::types::invariant::invariant;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally};
@@ -131,6 +132,16 @@ impl PutOp {
             multipart,
             ..
         } = incoming;
+        invariant!(
+            step,
+            !put.needs_round(),
+            "rules C1, V6, V8: only a round decides a condition, an amendment or the removal of a locked version"
+        );
+        invariant!(
+            step,
+            !put.is_by_import() || put.settings.has_source() && !put.settings.sloppy,
+            "rule M4: an import writes only to the homes of a bucket with a source"
+        );
         let place = incoming.place(step);
         let settings = BucketSettings {
             w: put.w.unwrap_or(put.settings.w),

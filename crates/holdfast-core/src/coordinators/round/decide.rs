@@ -240,6 +240,11 @@ impl Draft {
                 version: (is_named && outcome.is_ok()).then_some(write.version),
             });
         }
+        invariant!(
+            step,
+            self.receipt(write.receipt).is_some(),
+            "rule C8: every decision leaves a receipt, a refusal too"
+        );
         outcome.map(|dot| (dot, write.version)).map_err(WriteFault::Unmet)
     }
 
@@ -267,6 +272,16 @@ impl Draft {
         self.versions.refuse_if_null_locked(write, &copy.record)?;
         let seen = copy.record.context().clone();
         copy.record.put(&seen, write.sibling(dot, self.now_ms));
+        invariant!(
+            step,
+            copy.record.siblings().len() == 1 && copy.record.find(dot).is_some(),
+            "rule C4: a round's write replaces every sibling that the round has seen"
+        );
+        invariant!(
+            step,
+            write.put.is_by_import() || dot.tick >= seen.tick_max().max(self.versions.highest()).next(),
+            "rule C2: a round's dot lies above all that the round has seen"
+        );
         copy.bodies.clear();
         copy.bodies
             .extend((!write.body.is_empty()).then(|| (dot, write.body.clone())));

@@ -5,5 +5,4 @@ pub mod holders;
 pub mod listing;
 pub mod loaded;
 pub mod observers;
-pub mod scans;
 pub mod sloppy;

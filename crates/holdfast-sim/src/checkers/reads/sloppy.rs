@@ -102,13 +102,6 @@ impl ReadEvidence {
         self.changes.push_back((now_us, member, change.clone()));
     }
 
-    /// Whether a member may have written a row since then.
-    pub(crate) fn has_changed(&self, member: usize, row: &[u8], since_us: u64) -> bool {
-        let mut recent = (self.changes.iter().rev()).take_while(|(at_us, ..)| *at_us >= since_us);
-        let is_forgotten = (self.changes.back()).is_some_and(|(at_us, ..)| since_us + READ_US_MAX < *at_us);
-        is_forgotten || recent.any(|(_, of, change)| *of == member && change.key == row)
-    }
-
     fn was_refused(&self, member: usize, place: &Place, since_us: u64) -> bool {
         let row = place.row_key();
         let mut recent = (self.refused_loads.iter().rev()).take_while(|(at_us, ..)| *at_us >= since_us);

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::layout::LayoutStamp;
-use holdfast_core::types::ids::Dot;
+use holdfast_core::layout::{LayoutStamp, N_ALL};
+use holdfast_core::types::ids::{Dot, SYSTEM_BUCKET};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
@@ -32,13 +32,13 @@ enum Goal {
 /// A member, its goal, and its peer.
 type Comparison = (usize, Goal, usize);
 
-/// A sibling or an upload that the member `holder` has, and that `lacker` has not seen.
+/// A sibling, an amendment, an upload or a part that the member `holder` has, and that `lacker` has not seen.
 #[derive(Debug)]
 struct Difference {
     space: Space,
     key: Vec<u8>,
-    /// `None` for an upload.
-    dot: Option<Dot>,
+    /// The sibling's dot and the number of its amendments. `None` for an upload or a part.
+    sibling: Option<(Dot, u32)>,
     holder: usize,
     lacker: usize,
 }
@@ -65,6 +65,13 @@ impl Differences {
     }
 }
 
+fn lacks(record: &Record, dot: Dot, revision: u32) -> bool {
+    !record.context().covers(dot)
+        || record
+            .find(dot)
+            .is_some_and(|own| own.content.revision.number < revision)
+}
+
 impl World {
     fn record_on(&self, member: usize, key: &[u8]) -> Option<Record> {
         let row = self.members[member].disk.store.get(Space::Rows, key).ok()??;
@@ -82,7 +89,10 @@ impl World {
             rows = self.unequal_rows(pair, peer, member, Space::Rows);
             rows.extend(match goal {
                 Goal::CatchUp => self.unequal_rows(pair, member, peer, Space::Rows),
-                Goal::Refill => self.unequal_rows(pair, peer, member, Space::Uploads),
+                Goal::Refill => [Space::Uploads, Space::Parts]
+                    .into_iter()
+                    .flat_map(|space| self.unequal_rows(pair, peer, member, space))
+                    .collect(),
             });
         }
         self.rules.differences.open.insert(pair, (stamp, rows));
@@ -179,10 +189,10 @@ impl World {
             if other == Some(row) || !self.is_compared(pair, key) {
                 continue;
             }
-            let difference = |dot| Difference {
+            let difference = |sibling| Difference {
                 space,
                 key: key.to_vec(),
-                dot,
+                sibling,
                 holder,
                 lacker,
             };
@@ -190,9 +200,13 @@ impl World {
                 unequal.extend(other.is_none().then(|| difference(None)));
             } else if let Ok((_, record)) = decode_row(row) {
                 let other = other.and_then(|other| decode_row(other).ok());
-                let dots = record.siblings().iter().map(|sibling| sibling.dot);
-                let unseen = dots.filter(|dot| other.as_ref().is_none_or(|(_, other)| !other.context().covers(*dot)));
-                unequal.extend(unseen.map(|dot| difference(Some(dot))));
+                let dots = record
+                    .siblings()
+                    .iter()
+                    .map(|own| (own.dot, own.content.revision.number));
+                let unseen = dots
+                    .filter(|(dot, revision)| other.as_ref().is_none_or(|(_, other)| lacks(other, *dot, *revision)));
+                unequal.extend(unseen.map(Some).map(difference));
             }
         }
         unequal
@@ -201,11 +215,11 @@ impl World {
     /// Whether a difference still exists.
     fn differs(&self, row: &Difference) -> bool {
         let has = |of: usize| self.members[of].disk.store.get(row.space, &row.key) != Ok(None);
-        let Some(dot) = row.dot else {
+        let Some((dot, revision)) = row.sibling else {
             return has(row.holder) && !has(row.lacker);
         };
         (self.record_on(row.holder, &row.key)).is_some_and(|record| record.find(dot).is_some())
-            && (self.record_on(row.lacker, &row.key)).is_none_or(|record| !record.context().covers(dot))
+            && (self.record_on(row.lacker, &row.key)).is_none_or(|record| lacks(&record, dot, revision))
     }
 
     /// Whether two members compare the row with this key. A refilling member may lack the bucket.
@@ -213,6 +227,9 @@ impl World {
         let homes_count = || {
             let (place, _) = Place::parse(key)?;
             let copies_at = |of| {
+                if place.bucket == SYSTEM_BUCKET {
+                    return Some(N_ALL.into());
+                }
                 Some(
                     self.node_of(of)?
                         .registry()

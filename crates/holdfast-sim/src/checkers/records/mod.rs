@@ -7,7 +7,6 @@ pub mod catching_up;
 pub mod clocks;
 pub mod contexts;
 pub mod dots;
-pub mod durable;
 pub mod fan_outs;
 pub mod hosts;
 pub mod lives;

@@ -10,7 +10,6 @@ use holdfast_core::node::Input;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{Dot, RequestId, Tick, VersionId};
 use holdfast_core::types::storage::{Space, Storage};
-use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::message::{Envelope, Message, OpId, ReplicaWrite, WritePurpose};
 use holdfast_core::wire::request::{Answer, ClientRequest, PutOutcome, Request, StateChange, Upload, UploadStep};
 
@@ -20,6 +19,7 @@ use crate::judgements::Unjudged::{self, Declined, NoCase};
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::truth::copies_of;
+use crate::truth::row_history::record_in;
 use crate::world::{Process, World};
 
 /// The first home falls silent for one in so many forwarded puts.
@@ -180,9 +180,13 @@ impl World {
             Message::Write(write) if write.purpose == WritePurpose::Commit && write.place.version.is_null() => {
                 // Receipts get lost, so what is due at the first delivery of the write is due at every later one.
                 seen.due_reports.entry((from, write.op)).or_insert_with(|| {
-                    let row = self.members[member].disk.store.get(Space::Rows, &write.place.row_key());
-                    let (_, held) = decode_row(row.ok()??).ok()?;
-                    DueReport::of(write, &held).filter(|_| write.stands_for.is_empty())
+                    let space = if write.stands_for.is_empty() {
+                        Space::Rows
+                    } else {
+                        Space::Hints
+                    };
+                    let row = self.members[member].disk.store.get(space, &write.place.row_key());
+                    DueReport::of(write, &record_in(space, &row.ok()??)?)
                 });
             }
             Message::WriteReply {

@@ -14,7 +14,7 @@ use holdfast_core::wire::request::PutOutcome;
 
 use crate::checkers::chunks::uploads;
 use crate::checkers::garbage::forgotten;
-use crate::checkers::records::{contexts, dots, durable, lives, replaced, retries};
+use crate::checkers::records::{contexts, dots, lives, replaced, retries};
 use crate::checkers::versions::history;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
@@ -255,18 +255,6 @@ impl Monitor {
         };
         self.homes_in(layout, change)
             .filter(|_| after.siblings().iter().any(is_first))
-    }
-
-    /// A home is no longer owed the hint in this change.
-    pub fn hint_settled(&mut self, now_us: u64, change: &RowChange, home: NodeIx) {
-        let hint = change.before.as_ref().and_then(|row| decode_row(row).ok());
-        let key = self.truth.key_of_row(&change.key);
-        if let (Some((_, hint)), Some(key)) = (hint, key) {
-            let found = durable::check_hint_settled(&self.truth, key, &hint, home);
-            self.report(now_us, Promise::HintsKept, found);
-        } else {
-            self.decline(Promise::HintsKept, UNKNOWN_KEY);
-        }
     }
 
     fn count_issue(&mut self, now_us: u64, key: KeyIx, write: WriteIx, dot: Dot, cause: Cause) {

@@ -10,7 +10,6 @@ use holdfast_core::types::bucket::Copies;
 use holdfast_core::types::ids::{NodeId, RequestId};
 use holdfast_core::types::paxos::{AcceptorState, Ballot};
 use holdfast_core::types::place::Place;
-use holdfast_core::wire::message::OpId;
 use holdfast_core::wire::round_message::{Proposal, RoundId, RoundRequest};
 
 use crate::judgements::Judgement;
@@ -61,8 +60,6 @@ pub struct SyncedVotes {
     decided_in: BTreeMap<RequestId, (Vec<u8>, Ballot)>,
     /// The highest commit that each home has synced, by row key.
     last_commits: BTreeMap<Vec<u8>, BTreeMap<NodeId, Ballot>>,
-    /// The round that each request for an acceptance belongs to, by coordinator and operation.
-    accepting: BTreeMap<(usize, OpId), (Vec<u8>, Ballot)>,
 }
 
 impl SyncedVotes {
@@ -91,21 +88,6 @@ impl SyncedVotes {
             .or_default()
             .accepted
             .insert(home);
-    }
-
-    pub fn note_accept(&mut self, coordinator: usize, op: OpId, round: &RoundId) {
-        self.accepting
-            .insert((coordinator, op), (round.place.row_key(), round.ballot));
-    }
-
-    /// Checks a home's confirmation of a request, if that was one for an acceptance.
-    pub fn check_stored(&self, home: NodeId, coordinator: usize, op: OpId) -> Judgement {
-        let round = self.accepting.get(&(coordinator, op)).ok_or(NoCase)?;
-        let is_synced = self
-            .rounds
-            .get(round)
-            .is_some_and(|votes| votes.accepted.contains(&home));
-        Ok((!is_synced).then(|| format!("{home} confirms the round {:?} before its vote is synced", round.1)))
     }
 
     /// Checks that so many homes have synced the commit that decided a request, or a later one (rule C3).
