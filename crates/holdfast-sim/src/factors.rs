@@ -206,7 +206,8 @@ impl Factor {
             Self::Feature(Feature::Erasure) if has_five_copies => 1_000,
             Self::Feature(Feature::Hosts) if has_five_copies => 750,
             // Most servers beside a witness have a member for each disk.
-            Self::Feature(Feature::Hosts) | Self::Fault(Fault::WitnessFull) if has_witness => 700,
+            Self::Feature(Feature::Hosts) if has_witness => 700,
+            Self::Fault(Fault::WitnessFull) if has_witness => 900,
             // Few seeds that change N go on to collect garbage without a member, and a long run must meet that pair.
             Self::Feature(Feature::LongAbsence) if has_copies => 800,
             Self::Feature(Feature::Witness) => 125,
