@@ -29,7 +29,7 @@ pub use erasure::ErasurePlan;
 pub use focus::{Focus, Setting};
 pub(crate) use hosts::most_on_one_host;
 pub use shapes::Shape;
-pub use steps::Step;
+pub use steps::SlowStep;
 pub use witness::{MachineSite, Origin, WitnessPlan};
 pub(crate) use zones::FAR_ROUND_TRIP_US;
 pub use zones::ZonesPlan;
@@ -95,7 +95,7 @@ pub struct SeedPlan {
     pub faults: Vec<FaultKind>,
     pub fault_count: u64,
     /// The kinds of step that are delayed for long while faults strike.
-    pub stretched: Vec<Step>,
+    pub stretched: Vec<SlowStep>,
     /// Shortest duration of the safety phase.
     pub window_us: u64,
     pub clients: usize,

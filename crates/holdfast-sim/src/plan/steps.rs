@@ -9,7 +9,7 @@ const COUNT_WEIGHTS: [u64; 4] = [25, 25, 30, 20];
 
 listed_enum! {
     /// A kind of message or of disk operation.
-    pub enum Step {
+    pub enum SlowStep {
         /// Requests and replies of the vote on a layout (rule L2).
         Vote,
         /// A chosen layout, and the reports of progress by which it is settled.
@@ -52,20 +52,20 @@ listed_enum! {
 
 impl SeedPlan {
     /// Draws among the steps that this seed takes. Those that only few seeds take weigh more.
-    pub(super) fn draw_stretched_steps(&self) -> Vec<Step> {
+    pub(super) fn draw_stretched_steps(&self) -> Vec<SlowStep> {
         let mut rng = Rng::new(self.seed, Stream::Stretches);
         let moves = self.changes_members() || self.witness.is_some();
         let has_rounds = ClientKind::needed_for(self.factors) != [ClientKind::Plain];
-        let mut weights = Step::ALL.map(|step| match step {
-            Step::Vote | Step::LayoutNews => 3 * u64::from(moves || self.erasure.is_some()),
-            Step::Fill => 4 * u64::from(moves),
-            Step::Handover => 8 * u64::from(moves),
-            Step::Rebuild => 5 * u64::from(self.writes_many_chunks()),
-            Step::Refill => 5 * u64::from(self.forgets() && self.factors.disks_lost_at_once() > 0),
-            Step::Ballot | Step::Commit => 3 * u64::from(has_rounds),
-            Step::Collection => 5 * u64::from(self.forgets()),
-            Step::Handoff | Step::ChunkOperation => 3,
-            Step::Transfer | Step::Comparison => 2,
+        let mut weights = SlowStep::ALL.map(|step| match step {
+            SlowStep::Vote | SlowStep::LayoutNews => 3 * u64::from(moves || self.erasure.is_some()),
+            SlowStep::Fill => 4 * u64::from(moves),
+            SlowStep::Handover => 8 * u64::from(moves),
+            SlowStep::Rebuild => 5 * u64::from(self.writes_many_chunks()),
+            SlowStep::Refill => 5 * u64::from(self.forgets() && self.factors.disks_lost_at_once() > 0),
+            SlowStep::Ballot | SlowStep::Commit => 3 * u64::from(has_rounds),
+            SlowStep::Collection => 5 * u64::from(self.forgets()),
+            SlowStep::Handoff | SlowStep::ChunkOperation => 3,
+            SlowStep::Transfer | SlowStep::Comparison => 2,
             _ => 1,
         });
         let count = if self.is_calm() {
@@ -76,7 +76,7 @@ impl SeedPlan {
         let draw = |_| {
             let at = rng.weighted(&weights);
             weights[at] = 0;
-            Step::ALL[at]
+            SlowStep::ALL[at]
         };
         (0..count).map(draw).collect()
     }

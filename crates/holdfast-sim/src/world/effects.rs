@@ -13,7 +13,7 @@ use super::{ClientEvent, Event, Process, RareWork, World};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
-use crate::plan::Step;
+use crate::plan::SlowStep;
 use crate::trace_text;
 
 /// The longest disk operation. Longer than any client waits, but short enough to end when all
@@ -79,7 +79,7 @@ impl World {
                 latency_us = of.queue_for_arm(self.now_us, latency_us);
             }
             let at_us = self.now_us + latency_us.min(DISK_US_MAX);
-            let at_us = self.stretch(monitor, Step::ChunkOperation, [member; 2], at_us);
+            let at_us = self.stretch(monitor, SlowStep::ChunkOperation, [member; 2], at_us);
             self.queue.push(
                 at_us,
                 Event::ChunkDone {
@@ -103,7 +103,7 @@ impl World {
             }
             let at_us = self.stretch(
                 monitor,
-                Step::Sync,
+                SlowStep::Sync,
                 [member; 2],
                 self.now_us + latency_us.min(DISK_US_MAX),
             );

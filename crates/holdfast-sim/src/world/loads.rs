@@ -19,7 +19,7 @@ use super::{Event, Process, World};
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
-use crate::plan::Step;
+use crate::plan::SlowStep;
 use crate::trace_text;
 
 /// Loads that a slow disk refuses because too many wait, per mille.
@@ -56,7 +56,7 @@ impl World {
                 result: Ok(()),
                 homes: self.homes_known_to(member),
             };
-            let begins_us = self.stretch(monitor, Step::Load, [member; 2], self.now_us);
+            let begins_us = self.stretch(monitor, SlowStep::Load, [member; 2], self.now_us);
             if self.refuses_handed_over_write(monitor, member, cause) {
                 pending.result = Err(ReadError::Overloaded);
             } else if begins_us == self.now_us && !self.load_rng.per_mille(self.plan.cold_loads) {

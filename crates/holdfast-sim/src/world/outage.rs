@@ -14,7 +14,7 @@ use holdfast_core::wire::message::{Message, WritePurpose};
 use super::World;
 use super::stretches::Stretch;
 use crate::monitor::Monitor;
-use crate::plan::Step;
+use crate::plan::SlowStep;
 
 /// The shortest and the longest time for which members stay away.
 const AWAY_US: (u64, u64) = (2_000_000, 10_000_000);
@@ -145,9 +145,14 @@ impl World {
     /// normal after an outage, so it excuses nothing.
     fn plan_backlog(&mut self, away_us: u64, backlog_us: u64, busy: &[usize]) {
         self.backlog_ends_us = self.now_us + away_us + backlog_us;
-        let waiting =
-            [Step::Comparison, Step::Repair, Step::Refill, Step::Handoff].map(|step| (step, None, backlog_us));
-        let late = busy.iter().map(|member| (Step::ReadReply, Some(*member), BUSY_US));
+        let waiting = [
+            SlowStep::Comparison,
+            SlowStep::Repair,
+            SlowStep::Refill,
+            SlowStep::Handoff,
+        ]
+        .map(|step| (step, None, backlog_us));
+        let late = busy.iter().map(|member| (SlowStep::ReadReply, Some(*member), BUSY_US));
         for (step, sender, beat_us) in waiting.into_iter().chain(late) {
             let stretch = Stretch {
                 step,

@@ -20,7 +20,7 @@ use holdfast_core::wire::round_message::RoundRequest;
 use super::{Event, World};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
-use crate::plan::Step;
+use crate::plan::SlowStep;
 use crate::rng::{Rng, Stream};
 
 /// The shortest and the longest time between two beats.
@@ -38,7 +38,7 @@ const FOLLOWS_US_MAX: u64 = 50_000;
 /// A time in which the steps of one kind wait for a beat. The last beat is at its end.
 #[derive(Clone, Debug)]
 pub(super) struct Stretch {
-    pub(super) step: Step,
+    pub(super) step: SlowStep,
     /// The sender and the receiver whose steps wait. `None`: any. A disk's machine is both.
     pub(super) ends: [Option<usize>; 2],
     pub(super) during_us: Range<u64>,
@@ -49,7 +49,7 @@ pub(super) struct Stretch {
 
 impl Stretch {
     /// The beat for which a step waits that would otherwise end at `at_us`.
-    fn beat_after(&self, step: Step, [from, to]: [usize; 2], at_us: u64) -> Option<u64> {
+    fn beat_after(&self, step: SlowStep, [from, to]: [usize; 2], at_us: u64) -> Option<u64> {
         let is_meant = self.ends[0].is_none_or(|end| end == from) && self.ends[1].is_none_or(|end| end == to);
         (self.step == step && is_meant && self.during_us.contains(&at_us)).then(|| {
             let beats = (at_us - self.during_us.start) / self.beat_us + 1;
@@ -63,11 +63,11 @@ pub(super) struct Stretches {
     /// Those that have not ended yet.
     planned: Vec<Stretch>,
     /// The kinds that the seed has drawn, each with the time from which such a step begins the next stretch.
-    rests: Vec<(Step, u64)>,
+    rests: Vec<(SlowStep, u64)>,
 }
 
 impl Stretches {
-    pub(super) fn new(seed: u64, steps: &[Step]) -> Self {
+    pub(super) fn new(seed: u64, steps: &[SlowStep]) -> Self {
         let mut rng = Rng::numbered(seed, Stream::Stretches, 1);
         Self {
             planned: Vec::new(),
@@ -82,7 +82,7 @@ impl Stretches {
     }
 }
 
-impl Step {
+impl SlowStep {
     fn of(envelope: &Envelope) -> Option<Self> {
         let is_background = DiskClass::of_request(envelope.header.request) == DiskClass::Background;
         Some(match &envelope.message {
@@ -172,8 +172,8 @@ impl World {
     ) -> u64 {
         let is_filling =
             |end: usize| !self.is_gateway(end) && self.node_of(end).is_some_and(|node| node.trust() == Trust::Filling);
-        let step = match Step::of(sent) {
-            Some(Step::Comparison | Step::Repair) if ends.into_iter().any(is_filling) => Step::Refill,
+        let step = match SlowStep::of(sent) {
+            Some(SlowStep::Comparison | SlowStep::Repair) if ends.into_iter().any(is_filling) => SlowStep::Refill,
             Some(step) => step,
             None => return at_us,
         };
@@ -181,11 +181,11 @@ impl World {
     }
 
     /// When a step ends that would otherwise end at `at_us`. It may begin a stretch.
-    pub(super) fn stretch(&mut self, monitor: &mut Monitor, step: Step, ends: [usize; 2], at_us: u64) -> u64 {
+    pub(super) fn stretch(&mut self, monitor: &mut Monitor, step: SlowStep, ends: [usize; 2], at_us: u64) -> u64 {
         if !self.are_faults_striking() {
             return at_us;
         }
-        let is_rested = |(kind, from_us): &(Step, u64)| *kind == step && *from_us <= self.now_us;
+        let is_rested = |(kind, from_us): &(SlowStep, u64)| *kind == step && *from_us <= self.now_us;
         if let Some(at) = self.stretches.rests.iter().position(is_rested) {
             self.stretches.rests[at].1 = self.begin_stretch(monitor, step, ends, at_us);
         } else if step.aimed_per_mille() > 0 && self.stretches.rng.per_mille(step.aimed_per_mille()) {
@@ -206,7 +206,7 @@ impl World {
 
     /// Stretches this step and its like: all of them, those of its sender, or those of its receiver. Returns when the next
     /// stretch of the kind may begin.
-    fn begin_stretch(&mut self, monitor: &mut Monitor, step: Step, [from, to]: [usize; 2], from_us: u64) -> u64 {
+    fn begin_stretch(&mut self, monitor: &mut Monitor, step: SlowStep, [from, to]: [usize; 2], from_us: u64) -> u64 {
         let rng = &mut self.stretches.rng;
         let stretch = Stretch {
             step,
@@ -275,15 +275,15 @@ mod tests {
     #[test]
     fn a_step_waits_for_the_next_beat_but_not_beyond_the_end_and_others_pass() {
         let stretch = Stretch {
-            step: Step::Handover,
+            step: SlowStep::Handover,
             ends: [Some(1), None],
             during_us: 100..350,
             beat_us: 100,
             is_excuse: false,
         };
-        let beats = [99, 100, 199, 200, 300, 350].map(|at_us| stretch.beat_after(Step::Handover, [1, 2], at_us));
+        let beats = [99, 100, 199, 200, 300, 350].map(|at_us| stretch.beat_after(SlowStep::Handover, [1, 2], at_us));
         assert_eq!(beats, [None, Some(200), Some(200), Some(300), Some(350), None]);
-        assert_eq!(stretch.beat_after(Step::Handover, [2, 1], 100), None);
-        assert_eq!(stretch.beat_after(Step::Fill, [1, 2], 100), None);
+        assert_eq!(stretch.beat_after(SlowStep::Handover, [2, 1], 100), None);
+        assert_eq!(stretch.beat_after(SlowStep::Fill, [1, 2], 100), None);
     }
 }
