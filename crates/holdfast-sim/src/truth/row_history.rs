@@ -25,7 +25,7 @@ pub type RowValue = Result<Option<Bytes>, ReadError>;
 
 /// One change of a batch.
 #[derive(Clone, Debug)]
-pub struct RowWrite {
+pub struct BatchChange {
     pub seq: WriteSeq,
     pub space: Space,
     pub key: Vec<u8>,
@@ -47,7 +47,7 @@ struct Replaced {
 pub struct RowHistory {
     /// By space and key, oldest first.
     replaced: [BTreeMap<Vec<u8>, Vec<Replaced>>; Space::ALL.len()],
-    of_step: Vec<RowWrite>,
+    of_step: Vec<BatchChange>,
     begun_us: Option<u64>,
 }
 
@@ -62,7 +62,7 @@ impl RowHistory {
                 _ => true,
             };
             if is_followed {
-                self.of_step.push(RowWrite {
+                self.of_step.push(BatchChange {
                     seq,
                     space: *space,
                     key: key.clone(),
@@ -80,7 +80,7 @@ impl RowHistory {
     }
 
     /// Dates the writes of a step, and returns them.
-    pub fn end_step(&mut self, at_us: u64, incarnation: u32) -> Vec<RowWrite> {
+    pub fn end_step(&mut self, at_us: u64, incarnation: u32) -> Vec<BatchChange> {
         self.begun_us.get_or_insert(at_us);
         for write in &self.of_step {
             let of_row = self.replaced[write.space as usize].entry(write.key.clone());

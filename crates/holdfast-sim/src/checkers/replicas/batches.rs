@@ -13,12 +13,12 @@ use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::rows::decode_entry;
 
 use super::inclusion::{includes, includes_multipart, register_in, register_of};
-use super::{MemberStep, Objection, StepVerdict, StepVerdicts, UNKNOWN_PAST, require};
+use super::{MemberStep, Objection, Ruling, Rulings, UNKNOWN_PAST, require};
 use crate::promise::Promise;
-use crate::truth::row_history::{RowWrite, record_in};
+use crate::truth::row_history::{BatchChange, record_in};
 
 /// Checks one of the `writes` of a step.
-pub fn check(step: &MemberStep<'_>, write: &RowWrite, writes: &[RowWrite], verdicts: &mut StepVerdicts) {
+pub fn check(step: &MemberStep<'_>, write: &BatchChange, writes: &[BatchChange], verdicts: &mut Rulings) {
     let Some((place, _)) = Place::parse(&write.key) else {
         return;
     };
@@ -69,8 +69,8 @@ fn check_bodies<'a>(
     step: &MemberStep<'_>,
     place: &Place,
     [before, after]: &[Record; 2],
-    body_write: impl Fn(&[u8]) -> Option<&'a RowWrite>,
-) -> StepVerdict {
+    body_write: impl Fn(&[u8]) -> Option<&'a BatchChange>,
+) -> Ruling {
     let has_body = |sibling: &&Sibling| sibling.content.body != BodyForm::Empty;
     for sibling in before.siblings().iter().chain(after.siblings()).filter(has_body) {
         let (was_there, is_there) = (before.find(sibling.dot).is_some(), after.find(sibling.dot).is_some());
@@ -95,7 +95,7 @@ fn check_bodies<'a>(
 }
 
 /// The registry in memory must have what the disk has after the step.
-fn check_registry(step: &MemberStep<'_>, place: &Place) -> StepVerdict {
+fn check_registry(step: &MemberStep<'_>, place: &Place) -> Ruling {
     let store = step.disk().store;
     let stored = || {
         let record = record_in(Space::Rows, &store.get(Space::Rows, &place.row_key()).ok()??)?;
@@ -116,7 +116,7 @@ fn check_registry(step: &MemberStep<'_>, place: &Place) -> StepVerdict {
     })
 }
 
-fn check_register(step: &MemberStep<'_>, place: &Place, write: &RowWrite) -> StepVerdict {
+fn check_register(step: &MemberStep<'_>, place: &Place, write: &BatchChange) -> Ruling {
     if write.after.is_some() {
         return check_proposal_row(step, place);
     }
@@ -131,7 +131,7 @@ fn check_register(step: &MemberStep<'_>, place: &Place, write: &RowWrite) -> Ste
 }
 
 /// An accepted proposal must stay on the disk until it is committed.
-fn check_proposal_row(step: &MemberStep<'_>, place: &Place) -> StepVerdict {
+fn check_proposal_row(step: &MemberStep<'_>, place: &Place) -> Ruling {
     let (store, key) = (step.disk().store, place.row_key());
     let register = register_of(store.get(Space::Registers, &key)).ok_or(UNKNOWN_PAST)?;
     require(

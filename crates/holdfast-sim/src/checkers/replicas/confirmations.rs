@@ -15,10 +15,10 @@ use holdfast_core::wire::round_message::{Proposal, RoundId, RoundReply, RoundReq
 use super::inclusion::{includes, includes_multipart, register_in};
 use super::replies::space_of;
 use super::requests::{Asked, judge_reply};
-use super::{MemberStep, Objection, StepVerdict, StepVerdicts, require_known};
+use super::{MemberStep, Objection, Ruling, Rulings, require_known};
 use crate::promise::Promise;
 
-pub fn check(step: &MemberStep<'_>, asked: &[Asked], reply: &Message, verdicts: &mut StepVerdicts) {
+pub fn check(step: &MemberStep<'_>, asked: &[Asked], reply: &Message, verdicts: &mut Rulings) {
     let (promise, verdict) = match reply {
         Message::WriteReply {
             result: Ok(receipt), ..
@@ -69,7 +69,7 @@ pub fn check(step: &MemberStep<'_>, asked: &[Asked], reply: &Message, verdicts: 
     verdicts.push((promise, verdict.unwrap_or_else(unasked)));
 }
 
-fn check_write(step: &MemberStep<'_>, asked: &Asked, write: &ReplicaWrite, receipt: &WriteReceipt) -> StepVerdict {
+fn check_write(step: &MemberStep<'_>, asked: &Asked, write: &ReplicaWrite, receipt: &WriteReceipt) -> Ruling {
     let (disk, place, since_us) = (step.disk(), &write.place, asked.since_us);
     let has_all = |held: &_| includes(held, &write.copy.record) && held.context().includes(&receipt.context);
     let in_hint = |row: &Bytes| {
@@ -91,7 +91,7 @@ fn check_write(step: &MemberStep<'_>, asked: &Asked, write: &ReplicaWrite, recei
     check_multipart(step, since_us, &write.multipart)
 }
 
-fn check_multipart(step: &MemberStep<'_>, since_us: u64, rows: &[MultipartRow]) -> StepVerdict {
+fn check_multipart(step: &MemberStep<'_>, since_us: u64, rows: &[MultipartRow]) -> Ruling {
     rows.iter().try_for_each(|row| {
         let has_all = |held: &Bytes| includes_multipart(row.space, held, &row.value);
         require_known(step.disk().has_synced(row.space, &row.key, since_us, has_all), || {
@@ -100,7 +100,7 @@ fn check_multipart(step: &MemberStep<'_>, since_us: u64, rows: &[MultipartRow]) 
     })
 }
 
-fn check_vote(step: &MemberStep<'_>, since_us: u64, ask: &RoundRequest) -> Option<StepVerdict> {
+fn check_vote(step: &MemberStep<'_>, since_us: u64, ask: &RoundRequest) -> Option<Ruling> {
     let check = |round: &RoundId, what: &str, ballot_of: fn(&AcceptorState) -> _| {
         let has_voted = |row: &Bytes| register_in(row).is_some_and(|register| ballot_of(&register) >= round.ballot);
         let is_synced = (step.disk()).has_synced(Space::Registers, &round.place.row_key(), since_us, has_voted);
@@ -117,7 +117,7 @@ fn check_vote(step: &MemberStep<'_>, since_us: u64, ask: &RoundRequest) -> Optio
     })
 }
 
-fn check_commit(step: &MemberStep<'_>, since_us: u64, key: &Place, proposal: &Proposal) -> StepVerdict {
+fn check_commit(step: &MemberStep<'_>, since_us: u64, key: &Place, proposal: &Proposal) -> Ruling {
     let (disk, me) = (step.disk(), step.me);
     let records = proposal
         .versions

@@ -17,10 +17,10 @@ use holdfast_core::wire::format::rows::decode;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::round_message::{Proposal, RoundRequest};
 
-use super::requests::{Permit, Requests};
-use super::{MemberStep, Objection, StepVerdict, StepVerdicts, UNKNOWN_PAST, require, require_known};
+use super::requests::{ArrivedRequests, Permit};
+use super::{MemberStep, Objection, Ruling, Rulings, UNKNOWN_PAST, require, require_known};
 use crate::promise::Promise;
-use crate::truth::row_history::{RowWrite, TICK_BOUND_KEY, record_in};
+use crate::truth::row_history::{BatchChange, TICK_BOUND_KEY, record_in};
 
 const DATE_AHEAD_MAX_MS: u64 = 10_000;
 /// The forwarding node tries the next home this long after a go-ahead.
@@ -35,10 +35,10 @@ impl IssuedDots {
     pub fn check_write(
         &mut self,
         step: &MemberStep<'_>,
-        requests: &Requests,
+        requests: &ArrivedRequests,
         wall_ms: Option<u64>,
-        write: &RowWrite,
-        verdicts: &mut StepVerdicts,
+        write: &BatchChange,
+        verdicts: &mut Rulings,
     ) {
         let Some(row) = &write.after else { return };
         if write.space == Space::Proposals {
@@ -80,10 +80,10 @@ impl IssuedDots {
     /// Checks the new siblings of a proposal. Its round reads the clock when it prepares, and again when it proposes.
     pub fn check_proposal(
         &mut self,
-        requests: &Requests,
+        requests: &ArrivedRequests,
         accept: &Message,
         walls_ms: [Option<u64>; 2],
-        verdicts: &mut StepVerdicts,
+        verdicts: &mut Rulings,
     ) {
         let Message::Round { ask, .. } = accept else { return };
         let RoundRequest::Accept(round, proposal) = &**ask else {
@@ -113,12 +113,12 @@ fn round_siblings(proposal: &Proposal) -> impl Iterator<Item = &Sibling> {
         .filter(|own| own.dot.actor == ROUND_ACTOR)
 }
 
-fn check_date(sibling: &Sibling, wall_ms: u64) -> StepVerdict {
+fn check_date(sibling: &Sibling, wall_ms: u64) -> Ruling {
     check_dated_later(sibling, wall_ms, wall_ms)
 }
 
 /// Checks a sibling that took its tick at one reading of the clock, and its date at another.
-fn check_dated_later(sibling: &Sibling, ticked_ms: u64, wall_ms: u64) -> StepVerdict {
+fn check_dated_later(sibling: &Sibling, ticked_ms: u64, wall_ms: u64) -> Ruling {
     let (tick_ms, content) = (sibling.dot.tick.millis(), &sibling.content);
     let is_dated = tick_ms > wall_ms + DATE_AHEAD_MAX_MS && content.kind != SiblingKind::Deleted;
     let due = is_dated.then(|| wall_ms.to_string());
@@ -128,7 +128,7 @@ fn check_dated_later(sibling: &Sibling, ticked_ms: u64, wall_ms: u64) -> StepVer
     )
 }
 
-fn check_bound(step: &MemberStep<'_>, dot: Dot) -> StepVerdict {
+fn check_bound(step: &MemberStep<'_>, dot: Dot) -> Ruling {
     let is_above = |row: &Bytes| {
         row.last_chunk()
             .is_some_and(|bound| u64::from_be_bytes(*bound) > dot.tick.max(dot.life).0)
@@ -141,7 +141,7 @@ fn check_bound(step: &MemberStep<'_>, dot: Dot) -> StepVerdict {
 }
 
 /// The go-ahead of a completion does not expire, because a closed upload stays closed.
-fn check_go_ahead(step: &MemberStep<'_>, sibling: &Sibling, permit: Permit) -> StepVerdict {
+fn check_go_ahead(step: &MemberStep<'_>, sibling: &Sibling, permit: Permit) -> Ruling {
     let is_in_time = permit.is_completion || step.now_us < permit.asked_us + GO_AHEAD_US;
     require(sibling.dot.tick <= permit.up_to && is_in_time, || {
         format!(
@@ -151,7 +151,7 @@ fn check_go_ahead(step: &MemberStep<'_>, sibling: &Sibling, permit: Permit) -> S
     })
 }
 
-fn check_rank(step: &MemberStep<'_>, space: Space, place: &Place, dot: Dot) -> StepVerdict {
+fn check_rank(step: &MemberStep<'_>, space: Space, place: &Place, dot: Dot) -> Ruling {
     let disk = step.disk();
     let mut held = disk.steady_versions(space, place, step.now_us).ok_or(UNKNOWN_PAST)?;
     let null = disk

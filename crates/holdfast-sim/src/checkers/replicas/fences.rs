@@ -20,7 +20,7 @@ use holdfast_core::wire::round_message::{RoundReply, RoundRequest};
 use super::inclusion::{VersionClass, class_of, register_in, register_of};
 use super::replies::space_of;
 use super::requests::{Asked, judge_reply};
-use super::{MemberStep, StepVerdict, StepVerdicts, UNKNOWN_PAST, require};
+use super::{MemberStep, Ruling, Rulings, UNKNOWN_PAST, require};
 use crate::promise::Promise;
 use crate::truth::row_history::record_in;
 
@@ -46,7 +46,7 @@ pub fn check(
     promises: &mut OpenPromises,
     asked: &[Asked],
     reply: &Message,
-    verdicts: &mut StepVerdicts,
+    verdicts: &mut Rulings,
 ) {
     let fenced = judge_reply(asked, |asked| match (&asked.message, reply) {
         (Message::Write(write), Message::WriteReply { result: Ok(_), .. }) if write.purpose == WritePurpose::Commit => {
@@ -104,7 +104,7 @@ pub fn check(
     }
 }
 
-fn check_write(step: &MemberStep<'_>, asked: &Asked, write: &ReplicaWrite) -> StepVerdict {
+fn check_write(step: &MemberStep<'_>, asked: &Asked, write: &ReplicaWrite) -> Ruling {
     let (place, record) = (&write.place, &write.copy.record);
     check_settings(step, asked, place.bucket)?;
     if record.shown().is_some() {
@@ -127,7 +127,7 @@ fn passes_fence(step: &MemberStep<'_>, asked: &Asked, is_fenced: impl Fn(&Regist
     version == 0 || !is_fenced(&asked.registry, version) || !is_fenced(&step.node.registry(), version)
 }
 
-fn check_settings(step: &MemberStep<'_>, asked: &Asked, id: BucketId) -> StepVerdict {
+fn check_settings(step: &MemberStep<'_>, asked: &Asked, id: BucketId) -> Ruling {
     let is_stale = |registry: &Registry, version| {
         registry
             .bucket_by_id(id)
@@ -141,7 +141,7 @@ fn check_settings(step: &MemberStep<'_>, asked: &Asked, id: BucketId) -> StepVer
     })
 }
 
-fn check_open_bucket(step: &MemberStep<'_>, asked: &Asked, id: BucketId) -> StepVerdict {
+fn check_open_bucket(step: &MemberStep<'_>, asked: &Asked, id: BucketId) -> Ruling {
     let closed_in = asked.registry.bucket_by_id(id).map(|bucket| bucket.settings.version);
     let is_closed = |registry: &Registry, version| match registry.bucket_by_id(id) {
         // A bucket that is closed in a later version may have been open in between.
@@ -156,7 +156,7 @@ fn check_open_bucket(step: &MemberStep<'_>, asked: &Asked, id: BucketId) -> Step
     })
 }
 
-fn check_multipart(step: &MemberStep<'_>, asked: &Asked, row: &MultipartRow, check_open: bool) -> StepVerdict {
+fn check_multipart(step: &MemberStep<'_>, asked: &Asked, row: &MultipartRow, check_open: bool) -> Ruling {
     let is_closed = |row: &[u8]| decode_upload(row).is_ok_and(|upload| upload.info.state != UploadState::Open);
     let (place, _) = Place::parse(&row.key).ok_or(UNKNOWN_PAST)?;
     if row.space == Space::Uploads && is_closed(&row.value) {
@@ -213,7 +213,7 @@ pub fn awaited_rounds(step: &MemberStep<'_>, read: &Envelope) -> Vec<(Place, Bal
     awaited.collect()
 }
 
-fn check_strict_read(step: &MemberStep<'_>, asked: &Asked) -> StepVerdict {
+fn check_strict_read(step: &MemberStep<'_>, asked: &Asked) -> Ruling {
     asked.unfinished.iter().try_for_each(|(place, ballot)| {
         space_of(step, asked, place)?;
         let register = register_of(step.disk().store.get(Space::Registers, &place.row_key())).ok_or(UNKNOWN_PAST)?;
@@ -232,7 +232,7 @@ fn check_missed_write(
     asked: &Asked,
     write: &ReplicaWrite,
     promise: OpenPromise,
-) -> Option<StepVerdict> {
+) -> Option<Ruling> {
     let tick = write.own_context.tick_max();
     let is_open = promise.answered_us < asked.since_us && step.now_us < promise.asked_us + PROMISE_LIFE_US;
     if !is_open || tick < IMPORT_BOUNDARY || tick.millis() >= promise.proposer_ms {

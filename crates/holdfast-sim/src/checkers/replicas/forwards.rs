@@ -10,7 +10,7 @@ use holdfast_core::wire::message::{Envelope, Message, OpId};
 use holdfast_core::wire::request::ClientRequest;
 
 use super::dates::GO_AHEAD_US;
-use super::{Objection, StepVerdict, require};
+use super::{Objection, Ruling, require};
 
 #[derive(Default)]
 struct Forwarded {
@@ -52,7 +52,7 @@ impl Forwards {
         }
     }
 
-    pub fn check_sent(&mut self, now_us: u64, sent: &Envelope) -> Option<StepVerdict> {
+    pub fn check_sent(&mut self, now_us: u64, sent: &Envelope) -> Option<Ruling> {
         let (write, verdict) = match &sent.message {
             Message::Forward { op, request, .. } if request.what.needs_go_ahead() => {
                 self.ops.insert(*op, request.request);

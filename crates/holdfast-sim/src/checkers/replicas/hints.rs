@@ -16,16 +16,16 @@ use holdfast_core::wire::request::Answer;
 use super::inclusion::includes;
 use super::proposals::Commit;
 use super::requests::Served;
-use super::{MemberStep, Objection, StepVerdict, StepVerdicts, require, require_known};
+use super::{MemberStep, Objection, Ruling, Rulings, require, require_known};
 use crate::promise::Promise;
 use crate::truth::n_of_any;
-use crate::truth::row_history::{RowWrite, record_in};
+use crate::truth::row_history::{BatchChange, record_in};
 
 /// A slow home gets its hint at the latest when the write ends: at its deadline, or 5 s after the commit of a round.
 const AFTER_DEADLINE_US: u64 = 6_000_000;
 
 /// Checks the homes that a write of a hint no longer names.
-pub fn check_settled(step: &MemberStep<'_>, write: &RowWrite, verdicts: &mut StepVerdicts) {
+pub fn check_settled(step: &MemberStep<'_>, write: &BatchChange, verdicts: &mut Rulings) {
     if write.space == Space::Hints
         && let (Ok(Some(before)), Some((place, _))) = (&write.before, Place::parse(&write.key))
         && let Ok(hint) = decode_hint(before)
@@ -108,7 +108,7 @@ impl MissedWrites {
         }
     }
 
-    pub fn note_write(&mut self, step: &MemberStep<'_>, write: &RowWrite) {
+    pub fn note_write(&mut self, step: &MemberStep<'_>, write: &BatchChange) {
         if let (Space::Hints, Some(row)) = (write.space, &write.after)
             && let (Some((place, _)), Ok(owed)) = (Place::parse(&write.key), decode_owed(row))
         {
@@ -156,7 +156,7 @@ impl MissedWrites {
         }
     }
 
-    pub fn check_due(&mut self, step: &MemberStep<'_>, verdicts: &mut StepVerdicts) {
+    pub fn check_due(&mut self, step: &MemberStep<'_>, verdicts: &mut Rulings) {
         for member in step.node.layout().members() {
             if !step.node.is_up(member.id) {
                 self.down_us.insert(member.id, step.now_us);
@@ -169,7 +169,7 @@ impl MissedWrites {
         }
     }
 
-    fn check(&self, step: &MemberStep<'_>, missed: &Missed) -> StepVerdict {
+    fn check(&self, step: &MemberStep<'_>, missed: &Missed) -> Ruling {
         let Missed {
             place,
             dot,

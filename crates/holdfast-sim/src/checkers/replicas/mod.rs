@@ -27,11 +27,11 @@ use holdfast_core::wire::message::Message;
 
 use crate::promise::Promise;
 use crate::truth::n_of_any;
-use crate::truth::row_history::{DiskView, RowWrite};
-use requests::{Requester, Requests};
+use crate::truth::row_history::{BatchChange, DiskView};
+use requests::{ArrivedRequests, Requester};
 
 /// The disks of all machines.
-pub trait Disks {
+pub trait DiskViews {
     fn disk(&self, node: NodeId) -> DiskView<'_>;
 
     /// Whether rows have rotted on any of them.
@@ -49,7 +49,7 @@ pub struct MemberStep<'a> {
     pub runs_since_us: u64,
     /// How long a coordinator may count a vote (rule C6).
     pub vote_life_us: u64,
-    pub disks: &'a dyn Disks,
+    pub disks: &'a dyn DiskViews,
 }
 
 impl MemberStep<'_> {
@@ -72,24 +72,24 @@ pub enum Objection {
     Declined(&'static str),
 }
 
-pub type StepVerdict = Result<(), Objection>;
-pub type StepVerdicts = Vec<(Promise, StepVerdict)>;
+pub type Ruling = Result<(), Objection>;
+pub type Rulings = Vec<(Promise, Ruling)>;
 
 const UNKNOWN_PAST: Objection = Objection::Declined("a row was unreadable, or its disk was replaced");
 
-fn require(holds: bool, what: impl FnOnce() -> String) -> StepVerdict {
+fn require(holds: bool, what: impl FnOnce() -> String) -> Ruling {
     if holds { Ok(()) } else { Err(Objection::Broken(what())) }
 }
 
 /// Like [`require`], for an answer of [`DiskView::has_synced`].
-fn require_known(holds: Option<bool>, what: impl FnOnce() -> String) -> StepVerdict {
+fn require_known(holds: Option<bool>, what: impl FnOnce() -> String) -> Ruling {
     require(holds.ok_or(UNKNOWN_PAST)?, what)
 }
 
 /// What is remembered of one process.
 #[derive(Default)]
 struct Process {
-    requests: Requests,
+    requests: ArrivedRequests,
     heard: quorums::Heard,
     missed: hints::MissedWrites,
     promises: fences::OpenPromises,
@@ -117,8 +117,8 @@ impl StepChecks {
         }
     }
 
-    pub fn check(&mut self, step: &MemberStep<'_>, writes: &[RowWrite], effects: &[Effect]) -> StepVerdicts {
-        let mut verdicts = StepVerdicts::new();
+    pub fn check(&mut self, step: &MemberStep<'_>, writes: &[BatchChange], effects: &[Effect]) -> Rulings {
+        let mut verdicts = Rulings::new();
         let process = self.processes.entry(step.me).or_default();
         let off_ms = step.node.clock_off_ms();
         let is_steady = std::mem::replace(&mut process.clock_off_ms, off_ms) == off_ms;
@@ -148,7 +148,7 @@ impl StepChecks {
         verdicts
     }
 
-    fn check_answers(&mut self, step: &MemberStep<'_>, effects: &[Effect], verdicts: &mut StepVerdicts) {
+    fn check_answers(&mut self, step: &MemberStep<'_>, effects: &[Effect], verdicts: &mut Rulings) {
         let process = self.processes.entry(step.me).or_default();
         let is_relayed = std::mem::take(&mut process.requests.is_relaying);
         let has_new_layout = (effects.iter()).any(|effect| matches!(effect, Effect::LayoutChanged(_)));

@@ -5,7 +5,7 @@ use holdfast_core::types::ids::{NodeId, ObjectKey};
 use holdfast_core::wire::effect::Effect;
 use holdfast_core::wire::message::{Envelope, Message, ShardRows, WalkEnd};
 
-use super::{Disks, MemberStep, Objection, StepVerdict};
+use super::{DiskViews, MemberStep, Objection, Ruling};
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::truth::row_history::DiskView;
@@ -14,7 +14,7 @@ use crate::world::{Process, SimulatedMachine, World};
 /// No coordinator counts a vote for longer, whatever the life of messages (rule C6).
 const VOTE_LIFE_MS_MAX: u64 = 10_000;
 
-impl Disks for Vec<SimulatedMachine> {
+impl DiskViews for Vec<SimulatedMachine> {
     fn disk(&self, node: NodeId) -> DiskView<'_> {
         let of = &self[node.0 as usize - 1];
         DiskView {
@@ -53,7 +53,7 @@ fn step_of(
     })
 }
 
-fn report(monitor: &mut Monitor, now_us: u64, promise: Promise, verdict: StepVerdict) {
+fn report(monitor: &mut Monitor, now_us: u64, promise: Promise, verdict: Ruling) {
     match verdict {
         Ok(()) => monitor.report(now_us, promise, None),
         Err(Objection::Broken(what)) => monitor.report(now_us, promise, Some(what)),

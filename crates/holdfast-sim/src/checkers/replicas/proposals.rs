@@ -19,7 +19,7 @@ use holdfast_core::wire::round_message::{Proposal, RoundId, RoundRequest};
 use super::confirmations::receipt_key;
 use super::inclusion::{includes, register_in};
 use super::requests::Served;
-use super::{MemberStep, Objection, StepVerdict, StepVerdicts, require};
+use super::{MemberStep, Objection, Ruling, Rulings, require};
 use crate::promise::Promise;
 
 /// A vote may be counted for this much longer in true time, in percent, because the coordinator's clock drifts.
@@ -62,7 +62,7 @@ pub struct Proposals(BTreeMap<Place, KeyRounds>);
 
 impl Proposals {
     /// Checks a message of a coordinator. For a new proposal, returns what the clock showed when its round began.
-    pub fn check_sent(&mut self, step: &MemberStep<'_>, sent: &Envelope, verdicts: &mut StepVerdicts) -> Option<u64> {
+    pub fn check_sent(&mut self, step: &MemberStep<'_>, sent: &Envelope, verdicts: &mut Rulings) -> Option<u64> {
         let Message::Round { ask, .. } = &sent.message else {
             return None;
         };
@@ -105,7 +105,7 @@ impl KeyRounds {
         step: &MemberStep<'_>,
         round: &RoundId,
         proposal: &Proposal,
-        verdicts: &mut StepVerdicts,
+        verdicts: &mut Rulings,
     ) -> Option<u64> {
         if let Some(first) = self.proposed.get(&round.ballot) {
             let what = || format!("{} makes two proposals in {round:?}", step.me);
@@ -128,7 +128,7 @@ impl KeyRounds {
         Some(prepared.wall_ms)
     }
 
-    fn check_commit(&mut self, step: &MemberStep<'_>, round: &RoundId, verdicts: &mut StepVerdicts) {
+    fn check_commit(&mut self, step: &MemberStep<'_>, round: &RoundId, verdicts: &mut Rulings) {
         let Some(proposed) = self
             .proposed
             .get_mut(&round.ballot)
@@ -156,7 +156,7 @@ impl KeyRounds {
     }
 }
 
-fn check_age(step: &MemberStep<'_>, round: &RoundId, asked_us: u64) -> StepVerdict {
+fn check_age(step: &MemberStep<'_>, round: &RoundId, asked_us: u64) -> Ruling {
     require(
         step.now_us - asked_us <= step.vote_life_us * (100 + DRIFT_PERCENT) / 100,
         || {
@@ -170,7 +170,7 @@ fn check_age(step: &MemberStep<'_>, round: &RoundId, asked_us: u64) -> StepVerdi
 
 impl Proposed {
     /// Checks a later proposal. What it leaves out must be on a majority of the homes, where every round finds it.
-    fn check_continued(&self, step: &MemberStep<'_>, ballot: Ballot, round: &RoundId, later: &Proposal) -> StepVerdict {
+    fn check_continued(&self, step: &MemberStep<'_>, ballot: Ballot, round: &RoundId, later: &Proposal) -> Ruling {
         let (key, copies) = (&round.place, Copies::of(round.place.bucket, round.n));
         let is_on_majority = |layout: &Layout, holds: &dyn Fn(NodeId) -> bool| {
             let old = Vec::from_iter(layout.old_homes(key.partition, copies));

@@ -25,7 +25,7 @@ use holdfast_core::wire::request::{
 use super::inclusion::{includes, register_in};
 use super::proposals::Commit;
 use super::requests::Served;
-use super::{MemberStep, Objection, StepVerdict, StepVerdicts, UNKNOWN_PAST, require, require_known};
+use super::{MemberStep, Objection, Ruling, Rulings, UNKNOWN_PAST, require, require_known};
 use crate::promise::Promise;
 use crate::truth::copies_of;
 use crate::truth::row_history::record_in;
@@ -61,7 +61,7 @@ pub fn check_count(
     sets: &[(Vec<NodeId>, usize); 2],
     answerer: impl Fn(NodeId) -> Result<Option<NodeId>, Objection>,
     what: impl Fn() -> String,
-) -> StepVerdict {
+) -> Ruling {
     let sets = if sets[0] == sets[1] { &sets[..1] } else { &sets[..] };
     sets.iter().try_for_each(|(homes, needed)| {
         let answers = Vec::from_iter(homes.iter().map(|home| answerer(*home)));
@@ -104,7 +104,7 @@ pub fn check_write(
     answer: &Answer,
     commit: Option<Commit>,
     stamps: &PartStamps,
-    verdicts: &mut StepVerdicts,
+    verdicts: &mut Rulings,
 ) {
     let Some((settings, key)) = served.written(step) else {
         return;
@@ -176,7 +176,7 @@ fn check_put(
     sets: &[(Vec<NodeId>, usize); 2],
     outcome: &PutOutcome,
     what: &dyn Fn() -> String,
-) -> StepVerdict {
+) -> Ruling {
     let place = key.of_version(outcome.version);
     let has_put = |node, space| {
         (step.disks.disk(node)).has_synced_record(space, &place, since_us, |held| held.context().covers(outcome.dot))
@@ -284,7 +284,7 @@ impl Heard {
     }
 }
 
-pub fn check_read(step: &MemberStep<'_>, served: &Served, answer: &Answer, heard: &Heard, verdicts: &mut StepVerdicts) {
+pub fn check_read(step: &MemberStep<'_>, served: &Served, answer: &Answer, heard: &Heard, verdicts: &mut Rulings) {
     let layout = step.node.layout();
     let (settings, shards, subject_of, by_stand_ins): (_, _, fn(_) -> _, _) = match (&served.request.what, answer) {
         (Request::Get(get), Answer::Got(got)) => {
@@ -339,7 +339,7 @@ pub fn check_read(step: &MemberStep<'_>, served: &Served, answer: &Answer, heard
 }
 
 /// Half of a single machine reads with fewer homes, and has its own checker (rule T5).
-fn unless_half(step: &MemberStep<'_>, verdict: StepVerdict) -> StepVerdict {
+fn unless_half(step: &MemberStep<'_>, verdict: Ruling) -> Ruling {
     let layout = step.node.layout();
     let is_one_machine = || {
         layout
@@ -356,7 +356,7 @@ fn unless_half(step: &MemberStep<'_>, verdict: StepVerdict) -> StepVerdict {
 }
 
 /// Each node that a get counts must have replied, and the answer must have all that such a node held at some time.
-fn check_get(step: &MemberStep<'_>, since_us: u64, get: &Get, got: &GetOutcome, heard: &Heard) -> StepVerdict {
+fn check_get(step: &MemberStep<'_>, since_us: u64, get: &Get, got: &GetOutcome, heard: &Heard) -> Ruling {
     let (layout, settings) = (step.node.layout(), &get.settings);
     let key = Place::of_object(settings, &get.key, layout.partition_bits());
     let version = (get.version).or((!settings.versioning.has_versions()).then_some(VersionId::NULL));

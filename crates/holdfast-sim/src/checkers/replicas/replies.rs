@@ -22,7 +22,7 @@ use holdfast_core::wire::round_message::{PrepareReply, RoundReply, RoundRequest}
 use super::confirmations::receipt_key;
 use super::inclusion::register_of;
 use super::requests::{Asked, judge_reply};
-use super::{MemberStep, Objection, StepVerdict, StepVerdicts, UNKNOWN_PAST, require, scans};
+use super::{MemberStep, Objection, Ruling, Rulings, UNKNOWN_PAST, require, scans};
 use crate::promise::Promise;
 use crate::truth::n_of_any;
 use crate::truth::row_history::{RowValue, record_in, version_range};
@@ -31,7 +31,7 @@ use crate::truth::row_history::{RowValue, record_in, version_range};
 const LOCK_READ: RequestId = RequestId(u128::MAX - 1);
 pub const CHANGED: Objection = Objection::Declined("the rows have changed since the request arrived");
 
-pub fn check(step: &MemberStep<'_>, asked: &[Asked], reply: &Message, verdicts: &mut StepVerdicts) {
+pub fn check(step: &MemberStep<'_>, asked: &[Asked], reply: &Message, verdicts: &mut Rulings) {
     let verdict = judge_reply(asked, |asked| match (&asked.message, reply) {
         (Message::Read { .. }, Message::ReadReply { result: Ok(shown), .. }) => check_read(step, asked, shown),
         (Message::ReadMultipart { ranges, .. }, Message::ReadMultipartReply { result: Ok(shown), .. }) => {
@@ -81,7 +81,7 @@ pub fn space_of(step: &MemberStep<'_>, asked: &Asked, place: &Place) -> Result<S
     Ok(if is_home { Space::Rows } else { Space::Hints })
 }
 
-fn check_read(step: &MemberStep<'_>, asked: &Asked, shown: &ReadResult) -> Option<StepVerdict> {
+fn check_read(step: &MemberStep<'_>, asked: &Asked, shown: &ReadResult) -> Option<Ruling> {
     let Message::Read {
         place,
         known,
@@ -131,7 +131,7 @@ fn check_record(
     place: &Place,
     known: Option<Digest>,
     shown: &ReadResult,
-) -> StepVerdict {
+) -> Ruling {
     let (disk, key) = (step.disk(), place.row_key());
     if asked.header.request == LOCK_READ && has_rotted(step, asked, &[Space::Rows, Space::Hints], &key) {
         return Err(UNKNOWN_PAST);
@@ -150,7 +150,7 @@ fn check_record(
     })
 }
 
-fn check_bodies(step: &MemberStep<'_>, copy: &RecordCopy, wanted: WantedBodies) -> StepVerdict {
+fn check_bodies(step: &MemberStep<'_>, copy: &RecordCopy, wanted: WantedBodies) -> Ruling {
     let count = match wanted {
         WantedBodies::None => 0,
         WantedBodies::Newest => 1,
@@ -172,7 +172,7 @@ pub fn check_versions(
     question: &VersionQuestion,
     shown: &VersionsHeld,
     shows_null: bool,
-) -> StepVerdict {
+) -> Ruling {
     let (disk, [from, to]) = (step.disk(), version_range(place));
     let null = place.of_key().row_key();
     if disk.has_changed(space, &from, &to, since_us)
@@ -205,7 +205,7 @@ pub fn check_versions(
 }
 
 /// A home tells a put of any higher version, unless the put's rank is final.
-fn check_higher(step: &MemberStep<'_>, asked: &Asked, write: &ReplicaWrite, receipt: &WriteReceipt) -> StepVerdict {
+fn check_higher(step: &MemberStep<'_>, asked: &Asked, write: &ReplicaWrite, receipt: &WriteReceipt) -> Ruling {
     let (disk, place) = (step.disk(), &write.place);
     let space = space_of(step, asked, place)?;
     let is_final = |record: Record| record.shown().is_none_or(|own| own.content.revision.is_found);
@@ -230,11 +230,7 @@ fn check_higher(step: &MemberStep<'_>, asked: &Asked, write: &ReplicaWrite, rece
     })
 }
 
-fn check_multipart(
-    step: &MemberStep<'_>,
-    ranges: &[MultipartRange],
-    shown: &[(Vec<MultipartRow>, bool)],
-) -> StepVerdict {
+fn check_multipart(step: &MemberStep<'_>, ranges: &[MultipartRange], shown: &[(Vec<MultipartRow>, bool)]) -> Ruling {
     let disk = step.disk();
     require(ranges.len() == shown.len(), || {
         format!("{} leaves out a range of {ranges:?}", step.me)
@@ -259,7 +255,7 @@ fn check_multipart(
     })
 }
 
-fn check_promise(step: &MemberStep<'_>, asked: &Asked, shown: &PrepareReply) -> StepVerdict {
+fn check_promise(step: &MemberStep<'_>, asked: &Asked, shown: &PrepareReply) -> Ruling {
     let Message::Round { ask, .. } = &asked.message else {
         return Ok(());
     };

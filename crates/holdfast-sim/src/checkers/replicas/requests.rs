@@ -99,7 +99,7 @@ pub struct Permit {
 }
 
 #[derive(Default)]
-pub struct Requests {
+pub struct ArrivedRequests {
     /// An operation may send different requests under one id, and a reply does not say which one it answers.
     asked: BTreeMap<(NodeId, OpId), Vec<Asked>>,
     served: BTreeMap<Requester, Served>,
@@ -110,7 +110,7 @@ pub struct Requests {
     pub is_relaying: bool,
 }
 
-impl Requests {
+impl ArrivedRequests {
     pub fn note_input(&mut self, step: &MemberStep<'_>, input: &Input) {
         let (from, envelope) = match input {
             Input::Client(token, request) => return self.note_served(step, Requester::Client(*token), request),
@@ -202,10 +202,7 @@ impl Requests {
 }
 
 /// The best verdict on a reply, over the requests that it may answer. `judge` returns `None` for the others.
-pub fn judge_reply(
-    asked: &[Asked],
-    judge: impl Fn(&Asked) -> Option<super::StepVerdict>,
-) -> Option<super::StepVerdict> {
+pub fn judge_reply(asked: &[Asked], judge: impl Fn(&Asked) -> Option<super::Ruling>) -> Option<super::Ruling> {
     asked.iter().filter_map(judge).min_by_key(|verdict| match verdict {
         Ok(()) => 0,
         Err(super::Objection::Declined(_)) => 1,

@@ -16,13 +16,13 @@ use holdfast_core::wire::message::{Message, ShardCursor, ShardRows, ShardWalk, W
 
 use super::replies::{CHANGED, check_versions, space_of};
 use super::requests::Asked;
-use super::{MemberStep, Objection, StepVerdict, UNKNOWN_PAST, require};
+use super::{MemberStep, Objection, Ruling, UNKNOWN_PAST, require};
 use crate::truth::row_history::record_in;
 
 /// The digest of a scan without rows, which is the beginning of the BLAKE3 hash of no bytes.
 const NO_ROWS: Digest = Digest(0xaf13_49b9_f5f9_a1a6_a040_4dea_36dc_c949_u128.to_be_bytes());
 
-pub fn check(step: &MemberStep<'_>, asked: &Asked, shown: &[ShardRows]) -> Option<StepVerdict> {
+pub fn check(step: &MemberStep<'_>, asked: &Asked, shown: &[ShardRows]) -> Option<Ruling> {
     let Message::List { walk, shards, .. } = &asked.message else {
         return None;
     };
@@ -72,7 +72,7 @@ fn check_rows(
     place: &dyn Fn(&str) -> Place,
     rows: &[(String, EncodedRecord)],
     end: &WalkEnd,
-) -> StepVerdict {
+) -> Ruling {
     let (disk, space) = (step.disk(), space_of(step, asked, &place(""))?);
     let first = cursor.from.as_str().max(&walk.prefix);
     let null_key = |key: &str| seek_key(cursor.partition, walk.bucket, cursor.shard, key);
