@@ -57,14 +57,17 @@ impl SeedPlan {
         let moves = self.changes_members() || self.witness.is_some();
         let has_rounds = ClientKind::needed_for(self.factors) != [ClientKind::Plain];
         let mut weights = SlowStep::ALL.map(|step| match step {
-            SlowStep::Vote | SlowStep::LayoutNews => 3 * u64::from(moves || self.erasure.is_some()),
+            SlowStep::Vote => 8 * u64::from(moves || self.erasure.is_some()),
+            SlowStep::LayoutNews => 3 * u64::from(moves || self.erasure.is_some()),
             SlowStep::Fill => 4 * u64::from(moves),
             SlowStep::Handover => 8 * u64::from(moves),
             SlowStep::Rebuild => 5 * u64::from(self.writes_many_chunks()),
             SlowStep::Refill => 5 * u64::from(self.forgets() && self.factors.disks_lost_at_once() > 0),
             SlowStep::Ballot | SlowStep::Commit => 3 * u64::from(has_rounds),
             SlowStep::Collection => 5 * u64::from(self.forgets()),
-            SlowStep::Handoff | SlowStep::ChunkOperation => 3,
+            // In a smaller cluster, every member is a home of most keys.
+            SlowStep::Handoff => 6 * u64::from(self.members > 3),
+            SlowStep::ChunkOperation => 3,
             SlowStep::Transfer | SlowStep::Comparison => 2,
             _ => 1,
         });
