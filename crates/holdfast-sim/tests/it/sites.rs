@@ -168,6 +168,29 @@ fn with_one_site_down_a_put_waits_for_the_other() {
     });
 }
 
+/// The forwarding node gave up on each far home just before that home's request for a go-ahead arrived.
+#[test]
+fn a_put_is_forwarded_to_a_far_home_once() {
+    let far = WideArea {
+        round_trip_us: 320_000,
+        bytes_per_s: 1 << 20,
+    };
+    let mut cluster = SmallCluster::founded(layout(ZoneRule::Counted), None, |_| {});
+    register_bucket(&mut cluster, "bucket", BUCKET);
+    cluster.spread(far);
+    cluster.isolate(1);
+    cluster.pass_ms(20_000);
+    let mut forwarded = 0;
+    for number in 0..20 {
+        let begun_ms = cluster.passed_ms();
+        let outcome = small_put(&mut cluster, number).expect("acknowledged");
+        forwarded += usize::from(outcome.coordinator != node_at(0));
+        // The forward and its answer, the go-ahead, and the write each take one round trip.
+        assert!(cluster.passed_ms() - begun_ms < 7 * far.round_trip_us / 2_000);
+    }
+    assert!(forwarded > 0);
+}
+
 #[test]
 fn a_site_that_is_alone_takes_writes_unless_a_second_zone_is_required() {
     for (rule, is_taken) in [(ZoneRule::Counted, true), (ZoneRule::Required, false)] {

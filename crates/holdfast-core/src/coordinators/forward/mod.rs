@@ -92,6 +92,8 @@ impl ForwardOp {
         let Some(home) = self.attempt.next(step.now(), is_up, is_unresponsive) else {
             return self.give_up(step);
         };
+        // The home's request for a go-ahead cannot arrive before a round trip has passed (rule Z3).
+        self.attempt.wait_longer_us(step.membership().links.far_us(home));
         // Each attempt gets a new operation id, so that a home can tell a retry from a duplicate message.
         if self.attempt.asked() > 1 {
             self.id = step.new_op();
@@ -221,11 +223,14 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         }
         self.attempt.refused();
         self.refusals += 1;
-        // A quorum has shown that the upload is closed, which no layout changes. Asking all homes again would only cost time.
-        if fault != WriteFault::NoSuchUpload && self.begins_again(step) {
+        // A quorum has shown that the upload is closed, which no layout changes. Another home may still find the object of
+        // a repeated completion, but a timeout there would turn a certain answer into an unknown one.
+        let is_closed = fault == WriteFault::NoSuchUpload;
+        if !is_closed && self.begins_again(step) {
             return Progress::Done;
         }
-        if self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {
+        let has_time = !is_closed || self.attempt.has_time_for_another(step.now());
+        if has_time && self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {
             return self.try_next(step);
         }
         // The refusing home has changed nothing, but an earlier home that never answered may have.
