@@ -34,13 +34,16 @@ enum Validity {
     WithinLayout,
 }
 
+/// The operation of a survey, and the number of its pass.
+type SurveyPass = (OpId, u32);
+
 /// What members have told each other about their pieces.
 #[derive(Debug, Default)]
 pub struct Confirmations {
     /// By asker and home.
     given: BTreeMap<(NodeId, NodeId), BTreeMap<(LayoutStamp, ChunkId), Validity>>,
     /// The passes of surveys that each member has answered while no piece changed, by asker, member and chunk.
-    calm_surveys: BTreeMap<(NodeId, NodeId, LayoutStamp, ChunkId), BTreeSet<(OpId, u32)>>,
+    calm_surveys: BTreeMap<(NodeId, NodeId, LayoutStamp, ChunkId), BTreeSet<SurveyPass>>,
 }
 
 impl Confirmations {

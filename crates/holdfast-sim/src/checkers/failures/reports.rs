@@ -2,8 +2,10 @@
 //! R5, S1, S2, F4).
 
 use holdfast_core::node::Node;
-use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::bucket::BucketState;
+use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::Storage;
 use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
@@ -66,11 +68,27 @@ impl World {
                 );
             }
         }
+        if let Some(Item::Row(_, key)) = &missed
+            && Place::parse(key).is_some_and(|(place, _)| self.is_deleted(place.bucket))
+        {
+            return monitor.decline(Promise::DamageReported, "the row's bucket is deleted");
+        }
         let findings = &self.members[member].disk.findings;
         let is_excused = missed.as_ref().is_some_and(|item| findings.is_met_in_passing(item));
         let found = missed.map(|item| format!("n{member} has found that it cannot read {item}, but reports no damage"));
         let excuse = is_excused.then_some(Exemption::DamageMetInPassing);
         monitor.report_unless(self.now_us, Promise::DamageReported, found, excuse);
+    }
+
+    /// Whether some running member knows that this bucket has been deleted.
+    fn is_deleted(&self, bucket: BucketId) -> bool {
+        let mut registries = (0..self.members.len()).filter_map(|member| Some(self.node_of(member)?.registry()));
+        registries.any(|registry| {
+            (registry.bucket_by_id(bucket)).map_or_else(
+                || registry.is_past(bucket),
+                |bucket| bucket.state == BucketState::Deleted,
+            )
+        })
     }
 
     /// Checks a new report of a member that has lost pieces.

@@ -38,12 +38,14 @@ enum Question {
     Tombstone([u8; 16]),
 }
 
+type AbsentMembers = Vec<NodeId>;
+
 #[derive(Debug, Default)]
 pub struct Agreements {
     /// When each member has first and last agreed, by collector, question and member.
     agreed_us: BTreeMap<(NodeId, Question, NodeId), (u64, u64)>,
     /// The key of each part about which a collector has asked, and the members that it last meant to do without.
-    asked: BTreeMap<(NodeId, PartId), (Place, Option<Vec<NodeId>>)>,
+    asked: BTreeMap<(NodeId, PartId), (Place, Option<AbsentMembers>)>,
     /// The parts whose removal has been judged. It is repeated for members that were absent.
     removed: BTreeSet<PartId>,
 }
