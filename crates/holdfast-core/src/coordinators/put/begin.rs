@@ -119,6 +119,20 @@ pub(crate) enum NotBegun {
     Damaged,
 }
 
+/// Asserts that routing has left only plain writes to a put.
+fn assert_plain(step: &CoordinatorStep<'_>, put: &Put) {
+    invariant!(
+        step,
+        !put.needs_round(),
+        "rules C1, V6, V8: only a round decides a condition, an amendment or the removal of a locked version"
+    );
+    invariant!(
+        step,
+        !put.is_by_import() || put.settings.has_source() && !put.settings.sloppy,
+        "rule M4: an import writes only to the homes of a bucket with a source"
+    );
+}
+
 impl PutOp {
     /// Begins a write by writing this node's copy.
     /// [`Operation::start`](crate::wire::operation::Operation::start) asks the other homes.
@@ -132,16 +146,7 @@ impl PutOp {
             multipart,
             ..
         } = incoming;
-        invariant!(
-            step,
-            !put.needs_round(),
-            "rules C1, V6, V8: only a round decides a condition, an amendment or the removal of a locked version"
-        );
-        invariant!(
-            step,
-            !put.is_by_import() || put.settings.has_source() && !put.settings.sloppy,
-            "rule M4: an import writes only to the homes of a bucket with a source"
-        );
+        assert_plain(step, put);
         let place = incoming.place(step);
         let settings = BucketSettings {
             w: put.w.unwrap_or(put.settings.w),
