@@ -87,7 +87,7 @@ def test_a_version_that_a_filter_has_spared_does_not_stand_in_for_its_expired_su
     s3.put_object(Bucket="photos", Key="k", Body=b"current")
     until(lambda: len(s3.list_object_versions(Bucket="photos", Prefix="k")["Versions"]) == 2)
     s3.put_object(Bucket="photos", Key="lately", Body=b"bad")
-    site.holdfast("rewind", "hf://photos", "--to", between, "--yes")
+    assert site.holdfast("rewind", "hf://photos", "--to", between, "--yes", check=False).returncode == 1
     assert bodies(s3, "photos") == {"k": b"current", "lately": b"good"}
 
 
