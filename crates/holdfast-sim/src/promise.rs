@@ -143,7 +143,7 @@ listed_enum! {
         RefillReported,
         /// A member trusts no old copy, no lost disk before its wait, and no disk before a majority has answered (rules S1, S2).
         TrustEarned,
-        /// Until a member trusts its disk, it answers for nothing on it (rules S1, S2).
+        /// Until a member trusts its disk, it answers for nothing on it (rules S1, S2, E6, G1, L2).
         UntrustedAbstains,
         /// A member sets its rows aside only after it has gossiped its damage for long, and while all others are up (rule R3).
         RowsExpendable,
@@ -217,10 +217,8 @@ listed_enum! {
         ExpiredDropped,
         /// No home commits chunks after their deadline, and no sweep asks about them before (rule D10).
         DeadlinesKept,
-        /// What a member tells a collector, a former home or a proposer of its rows is synced (rules D9, D10, L5).
+        /// What a member tells a collector, a former home or a proposer of its rows is synced (rules D10, L5).
         ClaimsSynced,
-        /// A disk that may have lost data confirms nothing, and does not vote for a layout (rules E6, G1, L2).
-        DoubtfulDisksSilent,
         /// A member acknowledges or confirms only a piece that is safe on its disk (rules D9, E6, L5).
         PieceClaimsTrue,
         /// A member drops a piece only after every home has confirmed its own in that layout (rules E6, L5).

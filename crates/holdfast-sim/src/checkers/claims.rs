@@ -18,7 +18,6 @@ use holdfast_core::wire::message::{ComparisonSubject, Envelope, Message};
 use crate::checkers::chunks::confirmations::Confirmations;
 use crate::checkers::garbage::agreements::Agreements;
 use crate::checkers::layouts::fences::{Requests, stamp_of};
-use crate::checkers::layouts::moved_rows::AskedUploads;
 use crate::checkers::layouts::successors::FillSources;
 use crate::checkers::layouts::votes::LayoutVotes;
 use crate::monitor::Monitor;
@@ -33,11 +32,10 @@ pub struct ClaimEvidence {
     pub(crate) agreements: Agreements,
     pub(crate) layout_votes: LayoutVotes,
     pub(crate) fills: FillSources,
-    pub(crate) uploads: AskedUploads,
     /// The layouts in which each member has ended its handover.
     pub(crate) handed_over: BTreeSet<(LayoutStamp, NodeId)>,
-    /// The latest time that any member's clock has shown in a step, in Unix milliseconds.
-    pub(crate) latest_wall_ms: u64,
+    /// By member: the latest time that the corrected clock of its process has shown in a step, in Unix milliseconds.
+    pub(crate) latest_wall_ms: Vec<u64>,
 }
 
 impl ClaimEvidence {
@@ -45,6 +43,7 @@ impl ClaimEvidence {
     pub fn new(members: usize) -> Self {
         Self {
             requests: (0..members).map(|_| Requests::default()).collect(),
+            latest_wall_ms: vec![0; members],
             ..Self::default()
         }
     }
@@ -54,6 +53,7 @@ impl World {
     /// A process is about to start on this member's disk.
     pub(crate) fn note_start_for_claims(&mut self, member: usize) {
         self.rules.claims.requests[member] = Requests::default();
+        self.rules.claims.latest_wall_ms[member] = 0;
         self.members[member].disk.history.note_start();
         self.note_stored_vote(member);
     }
@@ -68,20 +68,15 @@ impl World {
                 self.rules.claims.fills.note_arrival(member, *from, envelope);
             }
             Input::PeerDown(peer) => self.rules.claims.confirmations.end_connection(self.ids[member], *peer),
-            Input::Timer => {
-                let wall_ms = self.members[member]
-                    .clock
-                    .read(self.now_us)
-                    .wall_ms
-                    .max(self.corrected_wall_ms(member));
-                self.rules.claims.latest_wall_ms = self.rules.claims.latest_wall_ms.max(wall_ms);
-            }
             _ => {}
         }
     }
 
     /// Checks what a member has asked of its disk in a step, before its messages leave.
     pub(crate) fn check_disk_requests(&mut self, monitor: &mut Monitor, member: usize) {
+        self.note_age_of_request(member);
+        let latest_ms = self.rules.claims.latest_wall_ms[member].max(self.corrected_wall_ms(member));
+        self.rules.claims.latest_wall_ms[member] = latest_ms;
         self.note_synced_layout_votes(member);
         let history = &mut self.members[member].disk.history;
         let (rows, operations) = (

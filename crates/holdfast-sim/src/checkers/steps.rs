@@ -363,7 +363,6 @@ impl World {
     ) {
         self.note_store_answer(monitor, token, answer);
         self.check_sloppy_answer(monitor, member, token, answer);
-        self.check_upload_answer(monitor, token, answer);
         let is_garbage = in_flight.is_some_and(|asked| self.check_chunk_answer(monitor, &asked, answer));
         if let Some(asked) = in_flight.filter(|_| !is_garbage) {
             self.check_service(monitor, &asked, answer);

@@ -103,8 +103,8 @@ pub struct DiskView<'a> {
     pub incarnation: u32,
     /// Until when its machine may have had another disk, whose past is not known.
     pub replaced_us: Option<u64>,
-    /// Whether rows have rotted on it.
-    pub has_damage: bool,
+    /// Those other disks.
+    pub predecessors: &'a [(MemoryStore, RowHistory)],
 }
 
 impl DiskView<'_> {
@@ -140,6 +140,27 @@ impl DiskView<'_> {
                 Ok(Some(row)) if test(&row) => return Some(true),
                 Ok(_) => {}
                 Err(_) => is_known = false,
+            }
+        }
+        is_known.then_some(false)
+    }
+
+    /// Whether this disk or a predecessor has at any time synced a value that passes the test. `None` if that is not known,
+    /// because the row has been unreadable.
+    pub fn has_ever_synced(&self, space: Space, key: &[u8], test: impl Fn(&Bytes) -> bool) -> Option<bool> {
+        let predecessors = self.predecessors.iter().map(|(store, history)| (store, history));
+        let mut is_known = true;
+        for (store, history) in std::iter::once((self.store, self.history)).chain(predecessors) {
+            let disk = DiskView {
+                store,
+                history,
+                replaced_us: None,
+                ..*self
+            };
+            match disk.has_synced(space, key, 0, &test) {
+                Some(true) => return Some(true),
+                Some(false) => {}
+                None => is_known = false,
             }
         }
         is_known.then_some(false)
@@ -223,7 +244,7 @@ mod tests {
                 history: &history,
                 incarnation: 0,
                 replaced_us: None,
-                has_damage: false,
+                predecessors: &[],
             };
             ["first", "second"].map(|value| disk.has_synced(Space::Parts, b"key", since_us, |row| row == value))
         };

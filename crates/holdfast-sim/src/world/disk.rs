@@ -32,6 +32,8 @@ pub struct RecordingDisk {
     pub store: MemoryStore,
     pub reads: ReadWatch,
     pub(crate) past_rows: RowHistory,
+    /// The disks that its machine had before, each as it was when it was replaced.
+    pub(crate) predecessors: Vec<(MemoryStore, RowHistory)>,
     /// The stamp that its node had before the present step.
     pub stamp: Option<LayoutStamp>,
     /// The keys of all rows that have rotted on it.
@@ -82,8 +84,11 @@ impl RecordingDisk {
     pub(crate) fn replace_store(&mut self, store: MemoryStore) {
         let mut hinted = std::mem::take(&mut self.hinted);
         hinted.retain(|_| store.pieces().next().is_some());
+        let mut predecessors = std::mem::take(&mut self.predecessors);
+        predecessors.push((std::mem::take(&mut self.store), std::mem::take(&mut self.past_rows)));
         *self = Self {
             store,
+            predecessors,
             hinted,
             worklists: std::mem::take(&mut self.worklists),
             ..Self::default()

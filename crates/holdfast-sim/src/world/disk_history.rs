@@ -1,4 +1,4 @@
-//! What a disk has been through: the rows and pieces that it has stored, read and removed.
+//! What a disk has been through: the pieces that it has stored, read and removed. `truth/row_history.rs` has its rows.
 //!
 //! A claim is judged when it is sent, and the disk may have changed since it was made. The history tells a claim that has
 //! become outdated from one that was never true.
@@ -43,7 +43,6 @@ pub struct DiskHistory {
     pub new_rows: Vec<RowWrite>,
     /// The operations on pieces that the present step has begun.
     pub new_operations: Vec<PieceOperation>,
-    removed_rows: BTreeMap<(Space, Vec<u8>), Vec<Bytes>>,
     pending: BTreeMap<ChunkToken, PieceOperation>,
     /// The pieces that the present process has found corrupt, and has not written since.
     found_corrupt: BTreeSet<PieceId>,
@@ -54,17 +53,16 @@ pub struct DiskHistory {
 impl DiskHistory {
     /// Notes a change of a row before the store makes it.
     pub(super) fn note_row(&mut self, store: &MemoryStore, space: Space, key: &[u8], after: Option<&Bytes>) {
-        let is_removal = match (space, after) {
-            (Space::Meta, Some(_)) if key == LAYOUT_VOTE_KEY => false,
-            (Space::Meta, None) if key == REFILLING_KEY => false,
+        let is_judged = match (space, after) {
+            (Space::Meta, Some(_)) => key == LAYOUT_VOTE_KEY,
+            (Space::Meta, None) => key == REFILLING_KEY,
             (Space::Rows | Space::Uploads | Space::Parts, None) => true,
-            _ => return,
+            _ => false,
         };
-        let before = store.get(space, key).ok().flatten();
-        if is_removal {
-            let removed = self.removed_rows.entry((space, key.to_vec())).or_default();
-            removed.extend(before.clone().or_else(|| store.synced_row(space, key).cloned()));
+        if !is_judged {
+            return;
         }
+        let before = store.get(space, key).ok().flatten();
         self.new_rows.push(RowWrite {
             seq: WriteSeq(store.last_write().0 + 1),
             space,
@@ -112,12 +110,6 @@ impl DiskHistory {
     pub(crate) fn note_start(&mut self) {
         self.pending.clear();
         self.found_corrupt.clear();
-    }
-
-    /// The values that a row had each time that it was removed.
-    #[must_use]
-    pub fn removed_values(&self, space: Space, key: &[u8]) -> &[Bytes] {
-        self.removed_rows.get(&(space, key.to_vec())).map_or(&[], Vec::as_slice)
     }
 
     #[must_use]

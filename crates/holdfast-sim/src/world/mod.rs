@@ -505,7 +505,6 @@ impl World {
         self.note_chunk_request(monitor, token, &request);
         self.note_sloppy_request(token, &request);
         self.note_store_request(monitor, token, &request.what);
-        self.note_upload_request(token, &request);
         self.rules.forwards[member].note_request(&request);
         if self.is_gateway(member) {
             self.rules.puts[self.members.len()].note_request(&request);

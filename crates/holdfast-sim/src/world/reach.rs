@@ -11,6 +11,13 @@ use super::World;
 /// Nodes have noticed the end of a fault after this long.
 pub(crate) const RECOVERED_US: u64 = 10_000_000;
 
+/// What a client's request reads or writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Payload {
+    Records,
+    Chunks,
+}
+
 /// When each of these things last happened between a process and one peer.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Contact {
@@ -22,8 +29,9 @@ pub(crate) struct Contact {
     pub(crate) cut_us: u64,
     /// The world dropped a message to the peer, although the link had no fault.
     pub(crate) dropped_us: u64,
-    /// A stretch delays a message to the peer until then, or an operation of the disk if the peer is the process itself.
-    pub(super) stretched_us: u64,
+    /// By [`Payload`]: a stretch delays a message to the peer until then, or an operation of the disk if the peer is the
+    /// process itself.
+    pub(super) stretched_us: [u64; 2],
     /// The peer was asked to store a hint.
     pub(crate) hinted_us: u64,
     /// Gossip reported the peer as alive again.
@@ -93,7 +101,7 @@ impl World {
             .max(paused_us)
             .max(dropped_us)
             .max(peer.struck_us)
-            .max(self.stretched_until_us(from, to))
+            .max(self.stretched_until_us(Payload::Records, from, to))
     }
 
     /// Whether nothing has disturbed two members for so long before `since_us` that each must know the other to be up.

@@ -17,6 +17,7 @@ use holdfast_core::wire::link::Transfer;
 use holdfast_core::wire::message::{Envelope, Message, WritePurpose};
 use holdfast_core::wire::round_message::RoundRequest;
 
+use super::reach::Payload;
 use super::{Event, World};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
@@ -123,19 +124,25 @@ impl SlowStep {
         })
     }
 
-    /// Whether no request of a client waits for it, so that its delay excuses nothing.
-    const fn is_background(self) -> bool {
-        matches!(
-            self,
+    /// The requests of clients that may wait for it. Its delay excuses no others.
+    const fn delays(self) -> &'static [Payload] {
+        match self {
+            Self::Replication | Self::Sync | Self::Load | Self::LayoutNews => &[Payload::Records, Payload::Chunks],
+            Self::Forwarding | Self::ReadReply | Self::Ballot | Self::Commit | Self::Announcement => {
+                &[Payload::Records]
+            }
+            Self::ChunkOperation => &[Payload::Chunks],
             Self::Vote
-                | Self::Fill
-                | Self::Handover
-                | Self::Handoff
-                | Self::Transfer
-                | Self::Comparison
-                | Self::Repair
-                | Self::Refill
-        )
+            | Self::Fill
+            | Self::Handover
+            | Self::Handoff
+            | Self::Transfer
+            | Self::Rebuild
+            | Self::Comparison
+            | Self::Repair
+            | Self::Refill
+            | Self::Collection => &[],
+        }
     }
 
     /// So many of a thousand get a fault in any seed, because a change of the layout has so few of them.
@@ -197,9 +204,9 @@ impl World {
         let Some((beat_us, is_excuse)) = beats.max() else {
             return at_us;
         };
-        if is_excuse {
-            let contact = &mut self.contacts[ends[0]][ends[1]];
-            contact.stretched_us = contact.stretched_us.max(beat_us);
+        for payload in step.delays().iter().filter(|_| is_excuse) {
+            let until_us = &mut self.contacts[ends[0]][ends[1]].stretched_us[*payload as usize];
+            *until_us = beat_us.max(*until_us);
         }
         beat_us
     }
@@ -213,7 +220,7 @@ impl World {
             ends: *rng.pick(&[[None, None], [Some(from), None], [None, Some(to)]]),
             during_us: from_us..from_us + rng.between(LASTS_US.0, LASTS_US.1),
             beat_us: rng.spread(BEAT_US.0, BEAT_US.1),
-            is_excuse: !step.is_background(),
+            is_excuse: !step.delays().is_empty(),
         };
         let rests_until_us = stretch.during_us.end + rng.below(REST_US_MAX);
         if rng.per_mille(AIMED_PER_MILLE) {
@@ -262,8 +269,8 @@ impl World {
     }
 
     /// Until when a stretch delays a request of one member to another: on its way, on the other's disk, or in its reply.
-    pub(crate) fn stretched_until_us(&self, from: usize, to: usize) -> u64 {
-        let until_us = |one: usize, other: usize| self.contacts[one][other].stretched_us;
+    pub(crate) fn stretched_until_us(&self, payload: Payload, from: usize, to: usize) -> u64 {
+        let until_us = |one: usize, other: usize| self.contacts[one][other].stretched_us[payload as usize];
         until_us(from, to).max(until_us(to, to)).max(until_us(to, from))
     }
 }

@@ -24,7 +24,7 @@ use crate::trace_text;
 use crate::truth::chunks::{ChunkTruth, HeldPiece, losses_when_complete};
 use crate::world::chunks::ChunkRequest;
 use crate::world::disk::names_chunk;
-use crate::world::reach::RECOVERED_US;
+use crate::world::reach::{Payload, RECOVERED_US};
 use crate::world::{InFlight, PATIENT_DEADLINE_MS, Process, World};
 
 impl World {
@@ -82,6 +82,11 @@ impl World {
                     let (member, chunk) = (asked.member, trace_text::chunk(id));
                     let what = format!("n{member} reaches W nodes, but fails to write {chunk}: {error:?}");
                     monitor.violated(self.now_us, Promise::ChunksWritable, what);
+                } else {
+                    monitor.decline(
+                        Promise::ChunksWritable,
+                        "faults or stretches have left fewer than W nodes undisturbed",
+                    );
                 }
             }
             (Some(ChunkRequest::Read { id, was_acked, holders }), Answer::ReadFailed(fault)) => {
@@ -114,7 +119,7 @@ impl World {
                 && of.has_sound_disk()
                 && !(self.layout.is_witness(of.id) && of.disk.is_nearly_full())
                 && of.disk.worklists.disturbed_until_us <= asked.arrival_us
-                && self.stretched_until_us(asked.member, member) <= asked.arrival_us
+                && self.stretched_until_us(Payload::Chunks, asked.member, member) <= asked.arrival_us
                 && of.adopted_us < asked.arrival_us
                 && of.layout.as_ref().is_some_and(|own| own.stamp() == self.layout.stamp())
         };

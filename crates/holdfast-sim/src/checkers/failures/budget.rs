@@ -12,16 +12,23 @@ use holdfast_core::types::quorum::majority;
 
 use crate::checkers::failures::trust::DiskReport;
 
-/// Checks that a budget subtracts every member that its node knows to be down, removed, refilling or damaged. This needs
-/// no write that lies on just those members.
+/// How many lost members every acknowledged write and chunk survives, by a node's layout and buckets.
 #[must_use]
-pub fn check_counted(node: &Node, budget: Budget) -> Option<String> {
-    let (layout, registry, removals) = (node.layout(), node.registry(), node.pending_removals());
+pub fn losses_survived(node: &Node) -> usize {
+    let (layout, registry) = (node.layout(), node.registry());
     let buckets = registry
         .buckets()
         .map(|bucket| layout.settled_settings(bucket.settings));
     let of_copies = buckets.chain([layout.default_settings()]).map(|bucket| bucket.w - 1);
-    let allowed = usize::from(of_copies.chain(layout.codes_in_use().map(|code| code.m())).min()?);
+    let of_codes = layout.codes_in_use().map(|code| code.m());
+    of_copies.chain(of_codes).min().map_or(0, usize::from)
+}
+
+/// Checks that a budget subtracts every member that its node knows to be down, removed, refilling or damaged. This needs
+/// no write that lies on just those members.
+#[must_use]
+pub fn check_counted(node: &Node, budget: Budget) -> Option<String> {
+    let (layout, removals, allowed) = (node.layout(), node.pending_removals(), losses_survived(node));
     let is_removed = |member: NodeId| layout.role(member) == Some(MemberRole::Gone);
     let is_away = |member: NodeId| !node.is_up(member) || removals.contains(&member);
     let counted = layout.members().iter().filter(|member| {

@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use holdfast_core::bodies::placement::chunk_partition;
 use holdfast_core::layout::{Budget, LayoutStamp};
 use holdfast_core::node::Node;
+use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{ChunkId, NodeId};
 use holdfast_core::types::member::facts::{Hinted, Trust};
 use holdfast_core::types::place::Place;
 use holdfast_core::wire::effect::ClientToken;
-use holdfast_core::wire::request::{Answer, Request};
+use holdfast_core::wire::request::{Answer, Request, UploadStep};
 
 use crate::checkers::failures::budget;
 use crate::checkers::failures::holdings::{Disks, Holders, Holdings, Stored};
@@ -35,13 +36,14 @@ enum Pending {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Inputs {
     stamp: LayoutStamp,
-    bucket_count: usize,
+    buckets: u64,
     members: u64,
 }
 
 impl Inputs {
     fn of(node: &Node) -> Self {
         let removals = node.pending_removals();
+        let mix = |digest: u64, word: u64| (digest.rotate_left(17) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let add = |digest: u64, member: NodeId| {
             let (run, heard) = node.facts_of(member).map_or((0, [false; 6]), |facts| {
                 let (pieces, has_hints) = (
@@ -65,11 +67,19 @@ impl Inputs {
                 .into_iter()
                 .chain([node.is_up(member), removals.contains(&member)]);
             let flags = flags.fold(0, |flags, flag| flags << 1 | u64::from(flag));
-            (digest.rotate_left(17) ^ run ^ flags).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+            mix(digest, run ^ flags)
+        };
+        let add_bucket = |digest: u64, row: BucketSettings| {
+            let quorums = u32::from_be_bytes([row.n, row.r, row.w, row.sloppy.into()]);
+            mix(mix(digest, row.id.0), quorums.into())
         };
         Self {
             stamp: node.layout().stamp(),
-            bucket_count: node.registry().buckets().count(),
+            buckets: node
+                .registry()
+                .buckets()
+                .map(|bucket| bucket.settings)
+                .fold(0, add_bucket),
             members: node.layout().members().iter().map(|member| member.id).fold(0, add),
         }
     }
@@ -164,10 +174,14 @@ impl World {
     }
 
     pub(crate) fn note_store_request(&mut self, monitor: &Monitor, token: ClientToken, request: &Request) {
+        let bits = self.layout.partition_bits();
         let pending = match request {
             // Real jobs remove data by rules of their own, so their oracles judge what must survive.
             _ if monitor.has_real_jobs => return,
-            Request::Put(put) => Pending::Put(Place::of_object(&put.settings, &put.key, self.layout.partition_bits())),
+            Request::Put(put) => Pending::Put(Place::of_object(&put.settings, &put.key, bits)),
+            Request::Upload(upload) if matches!(upload.step, UploadStep::Complete { .. }) => {
+                Pending::Put(Place::of_object(&upload.settings, &upload.key, bits))
+            }
             Request::WriteChunk(write) => Pending::Chunk(write.id),
             _ => return,
         };

@@ -133,14 +133,18 @@ impl Conduct {
                 result: Ok(RoundReply::Promised(_) | RoundReply::Page(_)),
                 ..
             } => (true, "answers for its registers"),
-            Message::GcReply {
-                result: Ok(GcReply::Named(_) | GcReply::Hints(_)),
-                ..
-            } => (true, "answers a collector"),
-            Message::LayoutReply { result: Ok(reply), .. } => (
-                !matches!(reply, LayoutReply::Vote(_) | LayoutReply::Half(_)),
-                "answers for a change of the layout",
+            Message::GcReply { result: Ok(reply), .. } => (
+                !matches!(reply, GcReply::Testimony(..) | GcReply::Done),
+                "answers a collector",
             ),
+            Message::LayoutReply { result: Ok(reply), .. } => match reply {
+                // One of two voters may vote during its refill (rule L2).
+                LayoutReply::Vote(_) => (node.layout().voters().count() != 2, "votes on a layout"),
+                _ => (
+                    !matches!(reply, LayoutReply::Half(_)),
+                    "answers for a change of the layout",
+                ),
+            },
             Message::PieceReply { reply, .. } => match &**reply {
                 PieceReply::Confirmed(digests) => (digests.iter().any(Option::is_some), "confirms a piece"),
                 PieceReply::Made(_, MakeOutcome::Confirmed(_)) => (true, "confirms a piece"),

@@ -18,7 +18,7 @@ use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::message::Message;
 
 use crate::checkers::garbage::names::is_named;
-use crate::checkers::layouts::fences::Arrivals;
+use crate::checkers::layouts::fences::{Arrivals, CLOCKS_DISAGREE, Passed};
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::world::World;
@@ -300,19 +300,31 @@ impl World {
         self.report_order(monitor, member, place, verdict);
     }
 
-    /// A sweep asks only about parts that no message can commit any more, by some clock.
+    /// A sweep asks only about parts that no message can commit any more.
     fn check_swept(&self, monitor: &mut Monitor, member: usize, parts: &[(Place, PartId)]) {
         let (of, mut deadlines_ms) = (&self.members[member], BTreeMap::<PartId, u64>::new());
         for piece in of.disk.store.pieces() {
             let deadline_ms = deadlines_ms.entry(piece.header.id.part).or_insert(u64::MAX);
             *deadline_ms = piece.header.commit_deadline_ms.min(*deadline_ms);
         }
-        let now_ms = self.rules.claims.latest_wall_ms.max(self.corrected_wall_ms(member));
-        let is_early = |deadline_ms: &u64| deadline_ms.saturating_add(2 * self.plan.message_life_ms) > now_ms;
-        let early = parts
+        let held = parts
             .iter()
-            .find(|(_, part)| deadlines_ms.get(part).is_some_and(is_early));
-        let found = early.map(|(_, part)| format!("n{member} sweeps {part:?}, which may still be committed"));
-        monitor.report(self.now_us, Promise::DeadlinesKept, found);
+            .filter_map(|(_, part)| Some((*deadlines_ms.get(part)?, part)));
+        let Some((deadline_ms, part)) = held.max() else {
+            return monitor.decline(Promise::DeadlinesKept, "the swept pieces have left the disk");
+        };
+        let due_ms = deadline_ms.saturating_add(2 * self.plan.message_life_ms);
+        match self.has_passed(member, due_ms) {
+            Passed::ByBoth => monitor.kept(Promise::DeadlinesKept),
+            Passed::ByOne => monitor.decline(Promise::DeadlinesKept, CLOCKS_DISAGREE),
+            // The sweep may have chosen the part some time before it asks.
+            Passed::ByNeither if self.rules.claims.latest_wall_ms[member] > due_ms => {
+                monitor.decline(Promise::DeadlinesKept, "the member's clock has gone back");
+            }
+            Passed::ByNeither => {
+                let what = format!("n{member} sweeps {part:?}, which may still be committed");
+                monitor.violated(self.now_us, Promise::DeadlinesKept, what);
+            }
+        }
     }
 }

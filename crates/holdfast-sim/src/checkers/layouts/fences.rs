@@ -1,8 +1,9 @@
-//! *A member serves a request only if its stamp is not outdated, only before it has expired, and only from a disk that it
-//! trusts. What it says of that disk is synced* (rules L4, G2, D10, S2).
+//! *A member serves a request only if its stamp is not outdated, and only before it has expired. What it says of its disk is
+//! synced* (rules L4, G2, D10, Q5).
 //!
 //! A request that slips through a fence does harm only in a rare race. So each successful reply is matched with the
 //! arrivals of its request. A request may arrive several times, and one arrival that could be served excuses the reply.
+//! The reply's header has the layout and the time in which the request was served, which may be after a load.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +11,17 @@ use holdfast_core::layout::LayoutStamp;
 use holdfast_core::types::content::BodyForm;
 use holdfast_core::types::garbage::{GcReply, GcRequest};
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::storage::{Storage, WriteSeq};
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::{Envelope, Message, MessageHeader, OpId, WritePurpose};
 use holdfast_core::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest};
-use holdfast_core::wire::round_message::RoundRequest;
+use holdfast_core::wire::round_message::{RoundReply, RoundRequest};
 
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::Declined;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
-use crate::world::{SimulatedMachine, World};
+use crate::world::World;
 
 /// A kind of request with its reply. One operation may ask a member several kinds of question.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -87,6 +89,33 @@ impl Exchange {
     }
 }
 
+/// Whether a time has passed by a member's own clock, and by the clock that it has corrected (rule S4).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Passed {
+    ByNeither,
+    ByOne,
+    ByBoth,
+}
+
+pub const CLOCKS_DISAGREE: &str = "the member's own and its corrected clock disagree";
+
+/// The last time at which a request may be served, over all its arrivals.
+#[derive(Clone, Copy, Debug)]
+struct TimeLimit {
+    unix_ms: u64,
+    at_best_arrival: Passed,
+}
+
+impl TimeLimit {
+    fn judge(self, reply: &Envelope, what: impl FnOnce() -> String) -> Judgement {
+        let is_late = reply.header.content_ms > self.unix_ms || self.at_best_arrival == Passed::ByBoth;
+        if !is_late && self.at_best_arrival == Passed::ByOne {
+            return Err(Declined(CLOCKS_DISAGREE));
+        }
+        Ok(is_late.then(what))
+    }
+}
+
 /// All arrivals of a request at one process.
 #[derive(Debug)]
 pub struct Arrivals {
@@ -100,21 +129,27 @@ pub struct Arrivals {
     pub messages: Vec<Message>,
     /// The indexes of the items that the disk did not allow to confirm when the request first arrived.
     pub unconfirmable: Vec<usize>,
-    was_fresh: bool,
-    was_before_deadline: bool,
-    was_trusted: bool,
+    may_outlast_layout: bool,
+    /// The expiry of its records, and the commit deadline of its chunks.
+    limits: [Option<TimeLimit>; 2],
 }
 
-/// The requests that have reached one process, by sender.
+type RequestKey = (NodeId, OpId, Exchange);
+
+/// The requests that have reached one process.
 #[derive(Debug, Default)]
-pub struct Requests(BTreeMap<(NodeId, OpId, Exchange), Arrivals>);
+pub struct Requests {
+    by_sender: BTreeMap<RequestKey, Arrivals>,
+    /// The request of the present step, with the time limits of this arrival.
+    arriving: Option<(RequestKey, [Option<u64>; 2])>,
+}
 
 impl Requests {
     /// The request that a successful reply answers.
     #[must_use]
     pub fn answered_by(&self, asker: NodeId, reply: &Message) -> Option<&Arrivals> {
         let (op, exchange) = Exchange::of_reply(reply)?;
-        self.0.get(&(asker, op, exchange))
+        self.by_sender.get(&(asker, op, exchange))
     }
 }
 
@@ -135,6 +170,23 @@ fn carries_records(message: &Message) -> bool {
     }
 }
 
+/// Whether a successful reply may answer such a request. An operation may send other requests under the same id.
+const fn confirms_records(reply: &Message) -> bool {
+    matches!(
+        reply,
+        Message::WriteReply { .. }
+            | Message::WriteMultipartReply { .. }
+            | Message::RoundReply {
+                result: Ok(RoundReply::Stored),
+                ..
+            }
+            | Message::LayoutReply {
+                result: Ok(LayoutReply::Merged),
+                ..
+            }
+    )
+}
+
 /// The commit deadline of the chunks that a write commits.
 fn commit_deadline_ms(message: &Message) -> Option<u64> {
     let Message::Write(write) = message else { return None };
@@ -148,7 +200,6 @@ fn commit_deadline_ms(message: &Message) -> Option<u64> {
 
 fn is_needed_for_reply(message: &Message) -> bool {
     match message {
-        Message::Write(write) => !write.multipart.is_empty() || commit_deadline_ms(message).is_some(),
         Message::Layout { ask, .. } => matches!(
             **ask,
             LayoutRequest::Lacks(..) | LayoutRequest::Merge(_) | LayoutRequest::Report
@@ -173,49 +224,26 @@ const fn speaks_for_disk(reply: &Message) -> bool {
     )
 }
 
-/// Whether a disk that may have lost data must not give this reply. One of two voters may vote during its refill.
-fn needs_trusted_disk(reply: &Message, voters: usize) -> bool {
-    match reply {
-        Message::GcReply { result: Ok(reply), .. } => !matches!(reply, GcReply::Testimony(..) | GcReply::Done),
-        Message::LayoutReply { result: Ok(reply), .. } => match reply {
-            LayoutReply::Vote(_) => voters != 2,
-            _ => !matches!(reply, LayoutReply::Half(_) | LayoutReply::Wait(_)),
-        },
-        Message::PieceReply { reply, .. } => match &**reply {
-            PieceReply::Confirmed(digests) => digests.iter().any(Option::is_some),
-            other => matches!(other, PieceReply::Made(_, MakeOutcome::Confirmed(_))),
-        },
-        _ => false,
-    }
-}
-
 impl World {
     /// Notes a request just before a member handles it.
     pub(crate) fn note_request(&mut self, member: usize, asker: NodeId, Envelope { header, message }: &Envelope) {
         let (Some((op, exchange)), Some(node)) = (Exchange::of_request(message), self.node_of(member)) else {
             return;
         };
-        // Reads are most of the requests, and many seeds never leave the founding layout.
-        if exchange == Exchange::Read && stamp_of(header) == LayoutStamp::FOUNDING {
-            return;
-        }
-        let (own, is_trusted) = (node.layout().stamp(), node.trust() == Trust::Sound);
-        let (of, is_needed) = (&self.members[member], is_needed_for_reply(message));
-        let life_ms = self.plan.message_life_ms;
-        let is_expired = carries_records(message) && self.has_surely_passed(member, header.content_ms + 2 * life_ms);
-        let is_late =
-            commit_deadline_ms(message).is_some_and(|deadline_ms| self.has_surely_passed(member, deadline_ms));
+        let (own, is_needed) = (node.layout().stamp(), is_needed_for_reply(message));
+        let expiry_ms = carries_records(message).then(|| header.content_ms + 2 * self.plan.message_life_ms);
         let unconfirmable = is_needed.then(|| self.unconfirmable_items(member, message));
-        let requests = &mut self.rules.claims.requests[member].0;
-        let request = requests.entry((asker, op, exchange)).or_insert_with(|| Arrivals {
+        let may_outlast_layout = self.may_outlast_layout(member, message);
+        let (key, requests) = ((asker, op, exchange), &mut self.rules.claims.requests[member]);
+        requests.arriving = Some((key, [expiry_ms, commit_deadline_ms(message)]));
+        let request = requests.by_sender.entry(key).or_insert_with(|| Arrivals {
             arrived_us: self.now_us,
-            last_write: of.disk.store.last_write(),
+            last_write: self.members[member].disk.store.last_write(),
             stamps: Vec::new(),
             messages: Vec::new(),
             unconfirmable: unconfirmable.unwrap_or_default(),
-            was_fresh: false,
-            was_before_deadline: false,
-            was_trusted: false,
+            may_outlast_layout: false,
+            limits: [None; 2],
         });
         if stamp_of(header) >= own && !request.stamps.contains(&stamp_of(header)) {
             request.stamps.push(stamp_of(header));
@@ -223,65 +251,71 @@ impl World {
         if is_needed && !request.messages.contains(message) {
             request.messages.push(message.clone());
         }
-        request.was_fresh |= !is_expired;
-        request.was_before_deadline |= !is_late;
-        request.was_trusted |= is_trusted;
+        request.may_outlast_layout |= may_outlast_layout;
     }
 
-    /// Whether a time has passed by a member's clock, and by any clock with which it may correct its own (rule S4).
-    fn has_surely_passed(&self, member: usize, unix_ms: u64) -> bool {
-        let has_passed = |of: &SimulatedMachine| of.clock.read(self.now_us).wall_ms > unix_ms;
-        has_passed(&self.members[member])
-            && self.corrected_wall_ms(member) > unix_ms
-            && self.members.iter().all(has_passed)
+    /// Whether a request may wait for pieces or for a round once it has passed the fence. Its reply then gets a later stamp,
+    /// which the receiver must adopt first.
+    fn may_outlast_layout(&self, member: usize, request: &Message) -> bool {
+        let may_be_strict = |bucket| self.live_bucket(member, bucket).is_none_or(|settings| settings.strict);
+        match request {
+            Message::Read { place, to_merge, .. } => !to_merge && may_be_strict(place.bucket),
+            Message::List { walk, .. } => may_be_strict(walk.bucket),
+            Message::GcRequest { ask, .. } => matches!(ask, GcRequest::Remove(_)),
+            Message::Layout { ask, .. } => !matches!(**ask, LayoutRequest::Merge(_)),
+            _ => matches!(request, Message::WriteChunk { .. } | Message::Piece { .. }),
+        }
+    }
+
+    /// Compares the request of a step with the clocks. That follows the step, in which the member may have corrected its clock.
+    pub(crate) fn note_age_of_request(&mut self, member: usize) {
+        let Some((key, limits_ms)) = self.rules.claims.requests[member].arriving.take() else {
+            return;
+        };
+        let passed = limits_ms.map(|limit_ms| Some((limit_ms?, self.has_passed(member, limit_ms?))));
+        let Some(request) = self.rules.claims.requests[member].by_sender.get_mut(&key) else {
+            return;
+        };
+        for (limit, passed) in request.limits.iter_mut().zip(passed) {
+            if let Some((unix_ms, passed)) = passed {
+                *limit = Some(TimeLimit {
+                    unix_ms: limit.map_or(unix_ms, |known| known.unix_ms.max(unix_ms)),
+                    at_best_arrival: limit.map_or(passed, |known| known.at_best_arrival.min(passed)),
+                });
+            }
+        }
+    }
+
+    pub(crate) fn has_passed(&self, member: usize, unix_ms: u64) -> Passed {
+        let own_ms = self.members[member].clock.read(self.now_us).wall_ms;
+        match [own_ms, self.corrected_wall_ms(member)].map(|now_ms| now_ms > unix_ms) {
+            [true, true] => Passed::ByBoth,
+            [false, false] => Passed::ByNeither,
+            _ => Passed::ByOne,
+        }
     }
 
     /// Checks that a member was allowed to serve the request that it answers.
     pub(crate) fn check_fences(&self, monitor: &mut Monitor, member: usize, request: &Arrivals, reply: &Envelope) {
-        let Some(node) = self.node_of(member) else { return };
-        let (stamp, message) = (stamp_of(&reply.header), &reply.message);
-        let mut judge = |promise, holds: bool, what: &str| {
-            let found = (!holds).then(|| format!("n{member} {what}: {}", crate::trace_text::envelope(reply)));
-            monitor.report(self.now_us, promise, found);
-        };
-        // A reply that has waited for the disk or for a round may get a later stamp, which its receiver must adopt first.
-        let has_same_layout = request.stamps.iter().any(|asked| *asked <= stamp);
-        judge(
-            Promise::StampsFenced,
-            has_same_layout,
-            "serves a request of an earlier layout, or before it has its layout",
-        );
-        if matches!(
-            message,
-            Message::WriteReply { .. } | Message::WriteMultipartReply { .. }
-        ) || !request.was_fresh
-        {
-            judge(
-                Promise::ExpiredDropped,
-                request.was_fresh,
-                "takes records that have expired",
-            );
+        let tell = |what: &str| format!("n{member} {what}: {}", crate::trace_text::envelope(reply));
+        let stamp = stamp_of(&reply.header);
+        let fits = |asked: &LayoutStamp| *asked == stamp || request.may_outlast_layout && *asked < stamp;
+        let found = (!request.stamps.iter().any(fits))
+            .then(|| tell("serves a request of an earlier layout, or before it has its layout"));
+        monitor.report(self.now_us, Promise::StampsFenced, found);
+        let rules = [
+            (Promise::ExpiredDropped, "takes records that have expired"),
+            (Promise::DeadlinesKept, "commits chunks after their deadline"),
+        ];
+        for (limit, (promise, what)) in request.limits.into_iter().zip(rules) {
+            if let Some(limit) = limit.filter(|_| confirms_records(&reply.message)) {
+                monitor.judge(self.now_us, promise, limit.judge(reply, || tell(what)));
+            }
         }
-        if request.messages.first().and_then(commit_deadline_ms).is_some() {
-            judge(
-                Promise::DeadlinesKept,
-                request.was_before_deadline,
-                "commits chunks after their deadline",
-            );
-        }
-        if speaks_for_disk(message) {
+        if speaks_for_disk(&reply.message) {
             let is_synced = self.members[member].disk.store.last_synced() >= request.last_write;
-            judge(Promise::ClaimsSynced, is_synced, "speaks for a disk that is not synced");
-        }
-        let voters = matches!(message, Message::LayoutReply { .. }).then(|| node.layout().voters().count());
-        if needs_trusted_disk(message, voters.unwrap_or(0)) {
-            // A request may wait for its rows until the disk is trusted, and a reply for its sync until it is not.
-            let was_trusted = request.was_trusted || self.members[member].abstained_us != u64::MAX;
-            judge(
-                Promise::DoubtfulDisksSilent,
-                was_trusted,
-                "speaks for a disk that it does not trust",
-            );
+            let found = (!is_synced).then(|| tell("speaks for a disk that is not synced"));
+            monitor.report(self.now_us, Promise::ClaimsSynced, found);
         }
     }
 }

@@ -1,81 +1,58 @@
-//! *A row leaves a disk only after all homes have synced it, and a member acknowledges only rows that it has synced* (rules
-//! D9, G3, L5).
+//! *A row leaves a disk only after all homes have synced it, and a home acknowledges only moved rows that it has synced*
+//! (rules G3, L5).
 //!
-//! That holds for a former home's rows and for tombstones alike, and for records, versions, uploads and parts. A disk *has
-//! had* a row if a merge would add nothing to its synced row, or to one that it has removed since.
+//! That holds for a former home's rows and for tombstones alike, and for records, versions, uploads and parts. A member *has
+//! had* a row if one of its disks has at some time synced a value that includes it.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
-use holdfast_core::layout::LayoutStamp;
-use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::paxos::AcceptorState;
 use holdfast_core::types::place::Place;
-use holdfast_core::types::quorum::majority;
 use holdfast_core::types::record::Record;
 use holdfast_core::types::storage::{Space, Storage};
-use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::format::record::decode_row;
-use holdfast_core::wire::format::rows::{decode, decode_part, decode_upload};
-use holdfast_core::wire::layout_message::LayoutRequest;
+use holdfast_core::wire::format::rows::decode_upload;
+use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::{Message, MultipartRow};
-use holdfast_core::wire::request::{self, Answer, ClientRequest, UploadState, UploadStep};
+use holdfast_core::wire::request::UploadState;
 
 use crate::checkers::garbage::forgotten::upload_key_of;
 use crate::checkers::layouts::fences::Arrivals;
+use crate::checkers::replicas::inclusion::{includes, includes_multipart, includes_register};
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::Declined;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
+use crate::truth::row_history::{DiskView, record_in};
+use crate::world::World;
 use crate::world::disk_history::RowWrite;
-use crate::world::{RecordingDisk, World};
 
-/// A client's step of an upload that writes one row.
-#[derive(Debug)]
-struct AskedUpload {
-    settings: BucketSettings,
-    place: Place,
-    space: Space,
-    key: Vec<u8>,
-    /// The oldest layout that a member had when the request arrived.
-    since: LayoutStamp,
-}
-
-#[derive(Debug, Default)]
-pub struct AskedUploads(BTreeMap<ClientToken, AskedUpload>);
+const CHANGED: &str = "the request has changed between its arrivals";
 
 fn is_closed(upload: &[u8]) -> bool {
     decode_upload(upload).is_ok_and(|row| row.info.state != UploadState::Open)
 }
 
-fn covers_record(own: &[u8], theirs: &Record) -> bool {
-    decode_row(own).is_ok_and(|(_, mut own)| !own.merge(theirs))
+fn includes_record(own: &[u8], theirs: &Record) -> bool {
+    record_in(Space::Rows, own).is_some_and(|own| includes(&own, theirs))
 }
 
-/// Whether a merge of their row would add nothing to the own one.
-fn covers(space: Space, own: &[u8], theirs: &[u8]) -> bool {
-    let state = |row| decode_upload(row).ok().map(|row| row.info.state);
-    let stamp = |row| decode_part(row).ok().map(|row| row.stamp);
-    let votes = |row| decode::<AcceptorState>("register", row).ok();
-    own == theirs
-        || match space {
-            Space::Rows => decode_row(theirs).is_ok_and(|(_, theirs)| covers_record(own, &theirs)),
-            Space::Uploads => state(own) >= state(theirs),
-            Space::Parts => stamp(own) >= stamp(theirs),
-            // A register that is marked as damaged casts no vote (rule C6).
-            _ => votes(own).zip(votes(theirs)).is_none_or(|(own, theirs)| {
-                own.promised >= theirs.promised && own.accepted >= theirs.accepted && own.committed >= theirs.committed
-            }),
-        }
+fn has_closed_upload_of(disk: DiskView<'_>, part_key: &[u8]) -> Option<bool> {
+    disk.has_ever_synced(Space::Uploads, upload_key_of(part_key), |upload| is_closed(upload))
 }
 
-/// The synced value of a row, and those that the disk has removed.
-fn values<'a>(disk: &'a RecordingDisk, space: Space, key: &[u8]) -> impl Iterator<Item = &'a Bytes> + use<'a> {
-    (disk.store.synced_row(space, key).into_iter()).chain(disk.history.removed_values(space, key))
-}
-
-/// Whether a disk has had a row. The parts of a closed upload are of no use.
-pub(crate) fn has_had(disk: &RecordingDisk, space: Space, key: &[u8], theirs: &[u8]) -> bool {
-    values(disk, space, key).any(|own| covers(space, own, theirs))
-        || space == Space::Parts && values(disk, Space::Uploads, upload_key_of(key)).any(|own| is_closed(own))
+/// Whether a member has had a record, an upload, a part or a register. The parts of a closed upload are of no use. `None` if
+/// the member's row has been unreadable.
+pub(crate) fn has_had(disk: DiskView<'_>, space: Space, key: &[u8], theirs: &[u8]) -> Option<bool> {
+    let has_row = disk.has_ever_synced(space, key, |own| {
+        own == theirs
+            || match space {
+                Space::Rows => record_in(space, theirs).is_some_and(|theirs| includes_record(own, &theirs)),
+                Space::Registers => includes_register(own, theirs),
+                _ => includes_multipart(space, own, theirs),
+            }
+    });
+    if space == Space::Parts && has_row != Some(true) {
+        return has_closed_upload_of(disk, key).and_then(|is_closed| if is_closed { Some(true) } else { has_row });
+    }
+    has_row
 }
 
 impl World {
@@ -100,15 +77,18 @@ impl World {
         let is_over = || match write.space {
             Space::Rows => decode_row(row).is_ok_and(|(_, record)| record.is_tombstone()),
             Space::Uploads => is_closed(row),
-            _ => values(&of.disk, Space::Uploads, upload_key_of(&write.key)).any(|upload| is_closed(upload)),
+            _ => has_closed_upload_of(of.disk_view(), &write.key) != Some(false),
         };
         let others = homes
             .iter()
             .filter_map(|home| self.number_of(*home))
             .filter(|home| *home != member);
-        let lacking =
-            Vec::from_iter(others.filter(|home| !has_had(&self.members[*home].disk, write.space, &write.key, row)));
-        let has_kept_disk = |home: &&usize| !self.members[**home].is_disk_lost && !self.members[**home].has_left;
+        let has_row = |home: usize| has_had(self.members[home].disk_view(), write.space, &write.key, row);
+        let lacking = Vec::from_iter(others.filter(|home| has_row(*home) != Some(true)));
+        let has_kept_disk = |home: &&usize| {
+            let of = &self.members[**home];
+            !of.is_disk_lost && !of.has_left && has_row(**home).is_some()
+        };
         let why = match lacking.iter().find(has_kept_disk) {
             _ if layout.is_joint() && of.disk.stamp == Some(layout.stamp()) => Some("the layout is joint".into()),
             _ if homes.contains(&of.id) && !is_over() => Some("it is a home, and the row is no tombstone".into()),
@@ -135,103 +115,51 @@ impl World {
         row.space == Space::Parts && upload().is_ok_and(|upload| upload.is_some_and(|upload| is_closed(&upload)))
     }
 
-    /// Checks a member that acknowledges rows of uploads, or the rows of a former home.
+    /// Checks a member that acknowledges parts, or the rows of a former home.
     pub(crate) fn check_row_claim(&self, monitor: &mut Monitor, member: usize, request: &Arrivals, reply: &Message) {
-        let disk = &self.members[member].disk;
-        let (records, multipart) = match (request.messages.first(), reply) {
-            (Some(Message::WriteMultipart { rows, .. }), _) => (&[][..], rows),
-            (Some(Message::Write(write)), Message::WriteReply { .. })
-                if write.stands_for.is_empty() && !write.multipart.is_empty() =>
-            {
-                (&[][..], &write.multipart)
+        match (&request.messages[..], reply) {
+            ([Message::WriteMultipart { rows, .. }], _) => {
+                let is_late = |at: &usize| self.is_part_of_closed_upload(member, &rows[*at]);
+                let found = (request.unconfirmable.iter().any(is_late))
+                    .then(|| format!("n{member} takes a part of a closed upload"));
+                monitor.report(self.now_us, Promise::UploadsKept, found);
             }
-            (Some(Message::Layout { ask, .. }), _) => match &**ask {
-                LayoutRequest::Merge(moved) => (&moved.records[..], &moved.multipart),
-                _ => return,
-            },
-            _ => return,
-        };
-        if request.messages.len() > 1 {
-            return monitor.decline(Promise::ClaimsSynced, "the request has changed between its arrivals");
+            ([Message::WriteMultipart { .. }, ..], _) => monitor.decline(Promise::UploadsKept, CHANGED),
+            (
+                asked,
+                Message::LayoutReply {
+                    result: Ok(LayoutReply::Merged),
+                    ..
+                },
+            ) => {
+                monitor.judge(self.now_us, Promise::ClaimsSynced, self.check_merged(member, asked));
+            }
+            _ => {}
         }
-        let unsynced = records.iter().find(|(place, copy)| {
-            !values(disk, Space::Rows, &place.row_key()).any(|own| covers_record(own, &copy.record))
-                && !self.has_rotted_anywhere(place)
-        });
-        let is_unsynced =
-            |row: &&MultipartRow| !values(disk, row.space, &row.key).any(|own| covers(row.space, own, &row.value));
-        let unsynced =
-            (unsynced.map(|_| Space::Rows)).or_else(|| multipart.iter().find(is_unsynced).map(|row| row.space));
-        let found = unsynced.map(|space| format!("n{member} acknowledges a row of {space:?} that it has not synced"));
-        monitor.report(self.now_us, Promise::ClaimsSynced, found);
-        let is_late = |at: &usize| self.is_part_of_closed_upload(member, &multipart[*at]);
-        let found = request
-            .unconfirmable
-            .iter()
-            .any(is_late)
-            .then(|| format!("n{member} takes a part of a closed upload"));
-        monitor.report(self.now_us, Promise::UploadsKept, found);
     }
 
-    /// Notes a client's request, if it writes a row of an upload.
-    pub(crate) fn note_upload_request(&mut self, token: ClientToken, request: &ClientRequest) {
-        let request::Request::Upload(upload) = &request.what else {
-            return;
+    fn check_merged(&self, member: usize, asked: &[Message]) -> Judgement {
+        let [Message::Layout { ask, .. }] = asked else {
+            return Err(Declined(CHANGED));
         };
-        let place = Place::of_object(&upload.settings, &upload.key, self.layout.partition_bits());
-        let (space, key) = match &upload.step {
-            UploadStep::Create { id, .. } | UploadStep::Abort { id } => (Space::Uploads, place.upload_key(*id)),
-            UploadStep::PutPart { id, part } => (Space::Parts, place.part_key(*id, part.number)),
-            _ => return,
+        let LayoutRequest::Merge(moved) = &**ask else {
+            return Ok(Some(format!("n{member} acknowledges rows in reply to {ask:?}")));
         };
-        let layouts = self.members.iter().filter(|of| of.may_run());
-        let stamps = layouts.filter_map(|of| Some(of.layout.as_ref().or(of.first_layout.as_ref())?.stamp()));
-        let asked = AskedUpload {
-            settings: upload.settings,
-            since: stamps.min().unwrap_or(LayoutStamp::FOUNDING),
-            place,
-            space,
-            key,
-        };
-        self.rules.claims.uploads.0.insert(token, asked);
-    }
-
-    /// Checks that W homes have synced an acknowledged step of an upload, in some layout that its coordinator may have had.
-    pub(crate) fn check_upload_answer(&mut self, monitor: &mut Monitor, token: ClientToken, answer: &Answer) {
-        let asked = self.rules.claims.uploads.0.remove(&token);
-        let (Some(asked), Answer::UploadCreated | Answer::PartStored | Answer::UploadAborted) = (asked, answer) else {
-            return;
-        };
-        let has_synced = |home| {
-            let Some(of) = self.number_of(home).map(|home| &self.members[home]) else {
-                return false;
-            };
-            let mut rows = values(&of.disk, asked.space, &asked.key);
-            of.is_disk_lost || of.has_left || rows.any(|row| *answer != Answer::UploadAborted || is_closed(row))
-        };
-        let (partition, copies) = (asked.place.partition, asked.settings.copies());
-        let is_met = monitor.layouts.since(asked.since).any(|layout| {
-            let sets = [
-                layout.old_homes(partition, copies).collect(),
-                layout.new_homes(partition, copies).to_vec(),
-            ];
-            // A round aborts an upload of a strict bucket, and a changed N makes W a majority (rule B2).
-            let is_overruled = asked.settings.strict || layout.n_of(copies) != [asked.settings.n; 2];
-            sets.iter().all(|homes: &Vec<_>| {
-                let needed = usize::from(asked.settings.w).min(if is_overruled {
-                    majority(homes.len())
-                } else {
-                    homes.len()
-                });
-                homes.iter().filter(|home| has_synced(**home)).count() >= needed.min(homes.len())
-            })
-        });
-        let found = (!is_met).then(|| {
-            format!(
-                "{answer:?} of {:?} is answered before W homes have synced it",
-                asked.place.key
+        let disk = self.members[member].disk_view();
+        let records = moved.records.iter().map(|(place, copy)| {
+            let is_synced =
+                disk.has_ever_synced(Space::Rows, &place.row_key(), |own| includes_record(own, &copy.record));
+            (
+                Space::Rows,
+                is_synced.filter(|is_synced| *is_synced || !self.has_rotted_anywhere(place)),
             )
         });
-        monitor.report(self.now_us, Promise::SyncedAcks, found);
+        let multipart = (moved.multipart.iter()).map(|row| (row.space, has_had(disk, row.space, &row.key, &row.value)));
+        let rows = Vec::from_iter(records.chain(multipart));
+        let unsynced = rows.iter().find(|(_, is_synced)| *is_synced == Some(false));
+        if unsynced.is_none() && rows.iter().any(|(_, is_synced)| is_synced.is_none()) {
+            return Err(Declined("a disk has lost rows of the key"));
+        }
+        Ok(unsynced.map(|(space, _)| format!("n{member} acknowledges a row of {space:?} that it has not synced")))
     }
 }

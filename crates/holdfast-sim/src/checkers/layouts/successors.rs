@@ -7,33 +7,118 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use holdfast_core::layout::{Layout, LayoutStamp, MemberRole};
+use holdfast_core::layout::{Layout, LayoutStamp, MemberRole, N_ALL};
 use holdfast_core::types::bucket::Copies;
-use holdfast_core::types::ids::{BucketId, NodeId, Partition};
+use holdfast_core::types::ids::{BucketId, NodeId, Partition, SYSTEM_BUCKET};
+use holdfast_core::types::paxos::AcceptorState;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::quorum::majority;
-use holdfast_core::types::storage::Space;
+use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutReport};
 use holdfast_core::wire::message::{Envelope, Message, OpId};
 use holdfast_core::wire::round_message::RoundReply;
 
 use crate::checkers::layouts::fences::{Arrivals, stamp_of};
 use crate::checkers::layouts::moved_rows::has_had;
+use crate::checkers::replicas::inclusion::{includes, register_in};
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::Declined;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
+use crate::truth::row_history::{DiskView, record_in};
 use crate::world::World;
 
 /// The spaces that a new home copies from the old homes.
-const FILLED_SPACES: [Space; 4] = [Space::Rows, Space::Uploads, Space::Parts, Space::Registers];
+const FILLED_SPACES: [Space; 7] = [
+    Space::Rows,
+    Space::Bodies,
+    Space::Uploads,
+    Space::Parts,
+    Space::Registers,
+    Space::Proposals,
+    Space::Receipts,
+];
 
-/// The space, the key and the value of a row.
-type SourceRow = (Space, Vec<u8>, Bytes);
+/// What a member had synced when it adopted a joint layout.
+#[derive(Debug)]
+struct Source {
+    rows: BTreeMap<(Space, Vec<u8>), Bytes>,
+    /// How many disks it had lost by then.
+    lost_disks: usize,
+}
+
+impl Source {
+    /// Whether a disk has synced one of these rows, or what has superseded it. `None` if its own has been unreadable.
+    fn is_copied_to(&self, disk: DiskView<'_>, space: Space, key: &[u8], row: &Bytes) -> Option<bool> {
+        let is_superseded = match space {
+            Space::Receipts => return disk.has_ever_synced(space, key, |_| true),
+            Space::Bodies => {
+                let (place, _) = Place::parse(key)?;
+                let record = self.rows.get(&(Space::Rows, place.row_key()));
+                let record = record.and_then(|row| record_in(Space::Rows, row)).unwrap_or_default();
+                disk.has_ever_synced(Space::Rows, &place.row_key(), |own| {
+                    record_in(Space::Rows, own).is_some_and(|own| {
+                        includes(&own, &record) && own.siblings().iter().all(|own| place.body_key(own.dot) != key)
+                    })
+                })
+            }
+            Space::Proposals => {
+                let register = self.rows.get(&(Space::Registers, key.to_vec()));
+                let Some(theirs) = register
+                    .and_then(|row| register_in(row))
+                    .filter(AcceptorState::is_unfinished)
+                else {
+                    return Some(true);
+                };
+                disk.has_ever_synced(Space::Registers, key, |own| {
+                    register_in(own)
+                        .is_none_or(|own| own.committed >= theirs.accepted || own.accepted > theirs.accepted)
+                })
+            }
+            _ => return has_had(disk, space, key, row),
+        };
+        match disk.has_ever_synced(space, key, |own| own == row) {
+            Some(false) => is_superseded,
+            has_row => has_row.or_else(|| is_superseded.filter(|is_superseded| *is_superseded)),
+        }
+    }
+}
+
+/// How far a home has copied what it must, from the best case to the worst.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Fill {
+    Complete,
+    /// That is not known, for this reason.
+    Unknown(&'static str),
+    Lacks(String),
+}
+
+impl Fill {
+    /// The case that at least `count` of these reach.
+    fn reached_by(count: usize, fills: impl Iterator<Item = Self>) -> Self {
+        let mut fills = Vec::from_iter(fills);
+        fills.sort();
+        fills.into_iter().take(count).next_back().unwrap_or(Self::Complete)
+    }
+
+    fn worst_of(fills: impl Iterator<Item = Self>) -> Self {
+        fills.max().unwrap_or(Self::Complete)
+    }
+
+    fn judge(self, claim: &str) -> Judgement {
+        match self {
+            Self::Complete => Ok(None),
+            Self::Unknown(reason) => Err(Declined(reason)),
+            Self::Lacks(what) => Ok(Some(format!("{claim}, but {what}"))),
+        }
+    }
+}
 
 /// What new homes must copy, and from whom they have.
 #[derive(Debug, Default)]
 pub struct FillSources {
-    /// The rows that each member had synced when it adopted the newest joint layout.
-    rows: BTreeMap<(LayoutStamp, NodeId), Vec<SourceRow>>,
+    /// By member, for the newest joint layout.
+    sources: BTreeMap<(LayoutStamp, NodeId), Source>,
     /// The sources whose last page has reached each member, by layout.
     copied: BTreeSet<(LayoutStamp, usize, NodeId)>,
     /// The reports of being filled that have been judged, each with the values of N that it names.
@@ -61,16 +146,19 @@ fn shard_of(key: &[u8]) -> Option<(Partition, BucketId)> {
 impl World {
     /// Notes what a member holds as it adopts a layout, or starts with it.
     pub(crate) fn note_fill_source(&mut self, member: usize, layout: &Layout) {
-        let (of, sources) = (&self.members[member], &mut self.rules.claims.fills.rows);
+        let (of, sources) = (&self.members[member], &mut self.rules.claims.fills.sources);
         if layout.is_joint() && layout.stamp() >= self.layout.stamp() {
             sources.retain(|(stamp, _), _| *stamp == layout.stamp());
             let rows = FILLED_SPACES.into_iter().flat_map(|space| {
                 let synced = move |(key, _): (&[u8], _)| {
-                    Some((space, key.to_vec(), of.disk.store.synced_row(space, key)?.clone()))
+                    Some(((space, key.to_vec()), of.disk.store.synced_row(space, key)?.clone()))
                 };
                 of.disk.store.rows(space).filter_map(synced)
             });
-            sources.entry((layout.stamp(), of.id)).or_insert_with(|| rows.collect());
+            sources.entry((layout.stamp(), of.id)).or_insert_with(|| Source {
+                rows: rows.collect(),
+                lost_disks: of.disk.predecessors.len(),
+            });
         }
     }
 
@@ -125,84 +213,88 @@ impl World {
                 .insert((stamp, member, report.copies.clone()))
         {
             let layout = &self.layout;
-            let mut buckets = self.buckets_to_fill(stamp);
+            let mut buckets = self.buckets_to_fill(monitor, stamp);
             buckets.retain(|_, copies| report.copies.contains(&copies.n));
-            let mut sets = buckets
+            let sets = buckets
                 .iter()
                 .flat_map(|bucket| layout.partitions().map(move |partition| (partition, bucket)));
-            let found = sets.find_map(|(partition, (bucket, copies))| {
+            let fills = sets.filter_map(|(partition, (bucket, copies))| {
                 let (old, new) = (
                     Vec::from_iter(layout.old_homes(partition, *copies)),
                     layout.new_homes(partition, *copies),
                 );
                 let must_fill =
                     new.contains(&self.ids[member]) && (!old.contains(&self.ids[member]) || new.len() < old.len());
-                must_fill.then(|| self.find_unfilled(member, stamp, (partition, *bucket), &old))?
+                must_fill.then(|| self.fill_of(member, stamp, (partition, *bucket), &old))
             });
-            monitor.report(
-                self.now_us,
-                Promise::FilledFirst,
-                found.map(|why| format!("a report says filled, but {why}")),
-            );
+            let judgement = Fill::worst_of(fills).judge("a report says filled");
+            monitor.judge(self.now_us, Promise::FilledFirst, judgement);
         }
     }
 
-    /// The buckets that had rows before a joint layout, and that all running members know alike.
-    fn buckets_to_fill(&self, stamp: LayoutStamp) -> BTreeMap<BucketId, Copies> {
-        let rows = self
+    /// The buckets that had rows before a joint layout, and that all running members know alike. Declines the others.
+    fn buckets_to_fill(&self, monitor: &mut Monitor, stamp: LayoutStamp) -> BTreeMap<BucketId, Copies> {
+        let sources = self
             .rules
             .claims
             .fills
-            .rows
+            .sources
             .iter()
-            .filter(|((of, _), _)| *of == stamp)
-            .flat_map(|(_, rows)| rows);
-        let buckets = BTreeSet::from_iter(rows.filter_map(|(_, key, _)| Some(shard_of(key)?.1)));
-        let copies_of = |bucket: BucketId| {
+            .filter(|((of, _), _)| *of == stamp);
+        let keys = sources.flat_map(|(_, source)| source.rows.keys());
+        let buckets = BTreeSet::from_iter(keys.filter_map(|(_, key)| Some(shard_of(key)?.1)));
+        let mut known_alike = BTreeMap::new();
+        for bucket in buckets {
+            let copies_at = |member| match bucket {
+                SYSTEM_BUCKET => Some(Copies::of(bucket, N_ALL)),
+                _ => self.live_bucket(member, bucket).map(|settings| settings.copies()),
+            };
             let running = (0..self.members.len()).filter(|member| self.node_of(*member).is_some());
-            let mut known = running.map(|member| self.live_bucket(member, bucket).map(|settings| settings.copies()));
-            let first = known.next()??;
-            known.all(|other| other == Some(first)).then_some((bucket, first))
-        };
-        buckets.into_iter().filter_map(copies_of).collect()
+            let mut known = running.map(copies_at);
+            match known.next().flatten() {
+                Some(first) if known.all(|other| other == Some(first)) => _ = known_alike.insert(bucket, first),
+                _ => monitor.decline(
+                    Promise::FilledFirst,
+                    "a bucket is deleted, or the members differ about it",
+                ),
+            }
+        }
+        known_alike
     }
 
-    /// Checks that a member has copied a bucket's partition from half of the old homes, which include one of every majority.
-    fn find_unfilled(
-        &self,
-        member: usize,
-        stamp: LayoutStamp,
-        shard: (Partition, BucketId),
-        old: &[NodeId],
-    ) -> Option<String> {
-        let (of, fills, mut gaps) = (&self.members[member], &self.rules.claims.fills, Vec::new());
-        for source in old.iter().filter(|source| **source != of.id) {
-            let Some(rows) = fills
-                .rows
-                .get(&(stamp, *source))
-                .filter(|_| fills.copied.contains(&(stamp, member, *source)))
-            else {
-                gaps.push(format!("the last page of {source}"));
-                continue;
-            };
-            let has_lost_rows =
-                of.is_disk_lost || self.number_of(*source).is_none_or(|at| self.members[at].is_disk_lost);
-            let from = |space| rows.partition_point(|(of, key, _)| (*of, shard_of(key)) < (space, Some(shard)));
-            let of_shard = |space| {
-                rows[from(space)..]
-                    .iter()
-                    .take_while(move |(of, key, _)| (*of, shard_of(key)) == (space, Some(shard)))
-            };
-            let missing = FILLED_SPACES
-                .into_iter()
-                .flat_map(of_shard)
-                .filter(|(space, key, row)| !has_had(&of.disk, *space, key, row));
-            let mut missing = missing.filter_map(|(space, key, _)| Some((space, Place::parse(key)?.0)));
-            let gap = missing.find(|(_, place)| !has_lost_rows && !self.has_rotted_anywhere(place));
-            gaps.extend(gap.map(|(space, place)| format!("a row of {space:?} of {:?} that {source} had", place.key)));
+    /// A member must copy a bucket's partition from half of the old homes, which include one of every majority.
+    fn fill_of(&self, member: usize, stamp: LayoutStamp, shard: (Partition, BucketId), old: &[NodeId]) -> Fill {
+        let fills = old.iter().map(|source| self.fill_from(member, *source, stamp, shard));
+        Fill::reached_by(old.len().div_ceil(2), fills)
+    }
+
+    fn fill_from(&self, member: usize, source: NodeId, stamp: LayoutStamp, shard: (Partition, BucketId)) -> Fill {
+        let (of, fills) = (&self.members[member], &self.rules.claims.fills);
+        if source == of.id {
+            return Fill::Complete;
         }
-        (old.len() - gaps.len() < old.len().div_ceil(2))
-            .then(|| format!("n{member} lacks in {:?}: {}", shard.0, gaps.join(", ")))
+        let lacks = |what: String| Fill::Lacks(format!("n{member} lacks in {:?} {what} of {source}", shard.0));
+        let had = (fills.sources.get(&(stamp, source))).filter(|_| fills.copied.contains(&(stamp, member, source)));
+        let (Some(had), Some(source)) = (had, self.number_of(source).map(|at| &self.members[at])) else {
+            return lacks("the last page".into());
+        };
+        let prefix = [&shard.0.0.to_be_bytes()[..], &shard.1.0.to_be_bytes()].concat();
+        let rows = FILLED_SPACES.into_iter().flat_map(|space| {
+            let rows = had.rows.range((space, prefix.clone())..);
+            rows.take_while(move |((other, key), _)| (*other, shard_of(key)) == (space, Some(shard)))
+        });
+        Fill::worst_of(rows.filter_map(|((space, key), row)| {
+            let is_copied = had.is_copied_to(of.disk_view(), *space, key, row);
+            let has_expired = || *space == Space::Receipts && source.disk.store.get(*space, key) == Ok(None);
+            let (place, _) = (is_copied != Some(true) && !has_expired()).then(|| Place::parse(key))??;
+            Some(if source.disk.predecessors.len() > had.lost_disks {
+                Fill::Unknown("a source has lost its disk in the joint layout")
+            } else if is_copied.is_none() || self.has_rotted_anywhere(&place) {
+                Fill::Unknown("rows of the key have rotted")
+            } else {
+                lacks(format!("a row of {space:?} of {:?}", place.key))
+            })
+        }))
     }
 
     /// Checks the newest layout against its predecessor.
@@ -216,33 +308,31 @@ impl World {
             .map(|why| format!("epoch {} {why}", self.layout.epoch()));
         monitor.report(self.now_us, Promise::HandoversAwaited, found);
         if before.is_joint() && !self.layout.is_joint() {
-            let found = self
-                .find_unfilled_homes(before)
-                .map(|why| format!("epoch {} is settled, but {why}", self.layout.epoch()));
-            monitor.report(self.now_us, Promise::FilledFirst, found);
+            let buckets = self.buckets_to_fill(monitor, before.stamp());
+            let claim = format!("epoch {} is settled", self.layout.epoch());
+            let judgement = self.fill_of_homes(before, &buckets).judge(&claim);
+            monitor.judge(self.now_us, Promise::FilledFirst, judgement);
         }
     }
 
     /// Every joining home must be filled in the joint layout itself, and a majority of a set that shrinks.
-    fn find_unfilled_homes(&self, joint: &Layout) -> Option<String> {
-        let buckets = self.buckets_to_fill(joint.stamp());
-        let mut sets = buckets
+    fn fill_of_homes(&self, joint: &Layout, buckets: &BTreeMap<BucketId, Copies>) -> Fill {
+        let sets = buckets
             .iter()
             .flat_map(|bucket| joint.partitions().map(move |partition| (partition, bucket)));
-        sets.find_map(|(partition, (bucket, copies))| {
+        Fill::worst_of(sets.map(|(partition, (bucket, copies))| {
             let (old, new) = (
                 Vec::from_iter(joint.old_homes(partition, *copies)),
                 self.layout.new_homes(partition, *copies),
             );
-            let gap_of =
-                |home: &NodeId| self.find_unfilled(self.number_of(*home)?, joint.stamp(), (partition, *bucket), &old);
+            let fill_of =
+                |home: &NodeId| Some(self.fill_of(self.number_of(*home)?, joint.stamp(), (partition, *bucket), &old));
             // A cancelled change returns to the old homes, and a giving up keeps those that are left.
-            let mut joining = new.iter().filter(|home| !old.contains(home));
+            let joining = new.iter().filter(|home| !old.contains(home));
             let staying = new.iter().filter(|_| new.len() < old.len());
-            joining
-                .find_map(gap_of)
-                .or_else(|| staying.filter_map(gap_of).nth(new.len() - majority(new.len())))
-        })
+            Fill::worst_of(joining.filter_map(fill_of))
+                .max(Fill::reached_by(majority(new.len()), staying.filter_map(fill_of)))
+        }))
     }
 
     fn find_unfinished_handover(&self, before: &Layout) -> Option<String> {

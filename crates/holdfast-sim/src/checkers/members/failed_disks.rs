@@ -12,6 +12,8 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::state::MemberState;
 
 use crate::checkers::chunks::witness;
+use crate::checkers::failures::budget::losses_survived;
+use crate::checkers::failures::trust::DiskReport;
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
@@ -94,8 +96,22 @@ impl World {
             && self.plan.erasure.is_none()
             && victim.is_dead
             && victim.failed_run.is_some()
-            && !self.knows_damage()
+            && !self.has_damage_beyond_budget()
             && is_replaceable(&self.layout, victim.id, n)
+    }
+
+    /// Whether members know of damage, and those that are damaged or refilling exceed the budget together with the dead
+    /// victim (rules T4, R5).
+    fn has_damage_beyond_budget(&self) -> bool {
+        let members = 0..self.members.len();
+        let survived = members
+            .clone()
+            .filter_map(|member| self.node_of(member))
+            .map(losses_survived);
+        let unsound = members.filter(|member| self.own_report(*member).is_some_and(DiskReport::is_loss));
+        // A W above the majority adds nothing to the budget (rule T1).
+        let survived_max = self.layout.serving().count() / 2;
+        self.knows_damage() && unsound.count().max(1) >= survived.fold(survived_max, usize::min)
     }
 
     /// Ends the wait for a replacement that has not come in time, or is not possible after all.
@@ -108,6 +124,14 @@ impl World {
             monitor.decline(
                 Promise::FailedDiskReplaced,
                 "codes give the autopilot further reasons to wait",
+            );
+        } else if self.members[victim].failed_run.is_some()
+            && self.layout.is_serving(self.ids[victim])
+            && self.has_damage_beyond_budget()
+        {
+            monitor.decline(
+                Promise::FailedDiskReplaced,
+                "the budget does not cover the damaged members as well",
             );
         }
         if !self.awaits_replacement() || self.now_us < healed_us + REPLACED_WITHIN_US {

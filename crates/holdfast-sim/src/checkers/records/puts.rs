@@ -13,6 +13,7 @@ use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::message::{Envelope, Message, OpId, ReplicaWrite, WritePurpose};
 use holdfast_core::wire::request::{Answer, ClientRequest, PutOutcome, Request, StateChange, Upload, UploadStep};
 
+use crate::checkers::layouts::fences::stamp_of;
 use crate::checkers::records::fan_outs::{DueReport, FanOut};
 use crate::judgements::Judgement;
 use crate::judgements::Unjudged::{self, Declined, NoCase};
@@ -194,7 +195,7 @@ impl World {
                 result: Ok(receipt),
             } => {
                 if let Some(seen) = seen.attempt_of(*op)
-                    && seen.stamp == Some(stamp_of(envelope))
+                    && seen.stamp == Some(stamp_of(&envelope.header))
                     && let Some((_, fan_out)) = seen.fan_out.as_mut().filter(|(of, _)| of == op)
                 {
                     fan_out.note_receipt(from, receipt);
@@ -241,7 +242,7 @@ impl World {
                     Some(Process::Up(node)) => Some(node.layout().as_ref()),
                     _ => None,
                 };
-                let found = puts[from].check_fan_out(request, stamp_of(sent), layout, write);
+                let found = puts[from].check_fan_out(request, stamp_of(&sent.header), layout, write);
                 monitor.judge(now_us, Promise::ReportsCovered, found);
                 let found = self.check_rank(monitor, from, request, write);
                 monitor.judge(now_us, Promise::RanksKept, found);
@@ -301,12 +302,5 @@ const fn closes_by_round(upload: &Upload) -> bool {
         UploadStep::Complete { condition, .. } => upload.settings.strict || condition.is_some(),
         UploadStep::Abort { .. } => upload.settings.strict,
         _ => false,
-    }
-}
-
-const fn stamp_of(envelope: &Envelope) -> LayoutStamp {
-    LayoutStamp {
-        era: envelope.header.era,
-        epoch: envelope.header.epoch,
     }
 }

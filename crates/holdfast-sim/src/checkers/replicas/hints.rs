@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::types::ids::{Dot, NodeId};
 use holdfast_core::types::place::Place;
@@ -23,59 +24,60 @@ use crate::truth::row_history::{BatchChange, record_in};
 
 /// A slow home gets its hint at the latest when the write ends: at its deadline, or 5 s after the commit of a round.
 const AFTER_DEADLINE_US: u64 = 6_000_000;
+const DAMAGED_HINT: Objection = Objection::Declined("a damaged hint goes once the homes are equal");
 
-/// Checks the homes that a write of a hint no longer names.
-pub fn check_settled(step: &MemberStep<'_>, write: &BatchChange, verdicts: &mut Rulings) {
-    if write.space == Space::Hints
-        && let (Ok(Some(before)), Some((place, _))) = (&write.before, Place::parse(&write.key))
-        && let Ok(hint) = decode_hint(before)
-    {
-        let owed = write
-            .after
-            .as_ref()
-            .and_then(|row| decode_owed(row).ok())
-            .unwrap_or_default();
-        let has_hint = |home: NodeId| {
-            let disk = step.disks.disk(home);
-            if home == step.me {
-                // Batches are synced in order, so the member's own row is durable before this one is.
-                let mut rows = disk
-                    .values_since(Space::Rows, &write.key, step.now_us)
-                    .flatten()
-                    .flatten();
-                return Some(
-                    rows.any(|row| record_in(Space::Rows, &row).is_some_and(|held| includes(&held, &hint.record))),
-                );
-            }
-            disk.has_synced_record(Space::Rows, &place, 0, |held| includes(held, &hint.record))
-        };
-        let check = |home: NodeId| {
-            require_known(has_hint(home), || {
-                format!(
-                    "{} no longer owes {home} {:?} of {:?}, which that has never synced",
-                    step.me, hint.record, place.key
-                )
-            })
-        };
-        for home in hint.owed.iter().filter(|home| !owed.contains(home)) {
-            let verdict = check(*home).or_else(|finding| {
-                if step.disk().has_damage {
-                    return Err(Objection::Declined("a damaged hint goes once the homes are equal"));
-                }
-                // The hint for a former home goes to all present ones (rule H2).
-                let copies = n_of_any(&step.node.registry(), place.bucket)
-                    .ok_or(Objection::Declined("the bucket is not known"))?;
-                let homes = Vec::from_iter(step.node.layout().homes(place.partition, copies));
-                if homes.contains(home) {
-                    return Err(finding);
-                }
-                homes
-                    .into_iter()
-                    .filter(|home| !owed.contains(home))
-                    .try_for_each(check)
-            });
-            verdicts.push((Promise::HintsKept, verdict));
+/// Checks the homes that one of the `writes` of a step no longer names in a hint.
+pub fn check_settled(step: &MemberStep<'_>, write: &BatchChange, writes: &[BatchChange], verdicts: &mut Rulings) {
+    if write.space != Space::Hints {
+        return;
+    }
+    let Ok(before) = &write.before else {
+        return verdicts.push((Promise::HintsKept, Err(DAMAGED_HINT)));
+    };
+    let (Some(Ok(hint)), Some((place, _))) = (before.as_ref().map(decode_hint), Place::parse(&write.key)) else {
+        return;
+    };
+    let owed = (write.after.as_ref()).and_then(|row| decode_owed(row).ok());
+    let owed = owed.unwrap_or_default();
+    let has_all = |row: &Bytes| record_in(Space::Rows, row).is_some_and(|held| includes(&held, &hint.record));
+    let has_hint = |home: NodeId| {
+        let disk = step.disks.disk(home);
+        if home == step.me {
+            // Batches are synced in order, so the member's own row is durable before this one is.
+            let rows = disk.values_since(Space::Rows, &write.key, step.now_us);
+            return Some(rows.flatten().flatten().any(|row| has_all(&row)));
         }
+        disk.has_ever_synced(Space::Rows, &write.key, has_all)
+    };
+    let check = |home: NodeId| {
+        require_known(has_hint(home), || {
+            format!(
+                "{} no longer owes {home} {:?} of {:?}, which that has never synced",
+                step.me, hint.record, place.key
+            )
+        })
+    };
+    let removes_damaged_body = |other: &BatchChange| {
+        other.space == Space::HintBodies && other.key.starts_with(&write.key) && other.before.is_err()
+    };
+    for home in hint.owed.iter().filter(|home| !owed.contains(home)) {
+        let verdict = check(*home).or_else(|finding| {
+            if write.after.is_none() && writes.iter().any(removes_damaged_body) {
+                return Err(DAMAGED_HINT);
+            }
+            // The hint for a former home goes to all present ones (rule H2).
+            let copies =
+                n_of_any(&step.node.registry(), place.bucket).ok_or(Objection::Declined("the bucket is not known"))?;
+            let homes = Vec::from_iter(step.node.layout().homes(place.partition, copies));
+            if homes.contains(home) {
+                return Err(finding);
+            }
+            homes
+                .into_iter()
+                .filter(|home| !owed.contains(home))
+                .try_for_each(check)
+        });
+        verdicts.push((Promise::HintsKept, verdict));
     }
 }
 

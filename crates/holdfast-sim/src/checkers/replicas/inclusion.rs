@@ -74,6 +74,13 @@ pub fn includes_multipart(space: Space, held: &[u8], other: &[u8]) -> bool {
     }
 }
 
+/// Like [`includes`], for registers. One that is marked as lost casts no vote (rule C6).
+pub fn includes_register(held: &[u8], other: &[u8]) -> bool {
+    register_in(held).zip(register_in(other)).is_none_or(|(held, other)| {
+        held.promised >= other.promised && held.accepted >= other.accepted && held.committed >= other.committed
+    })
+}
+
 /// `None` if the row only marks a register as lost.
 pub fn register_in(row: &[u8]) -> Option<AcceptorState> {
     decode("row of a round", row).ok()

@@ -9,7 +9,7 @@ mod dates;
 mod fences;
 pub mod forwards;
 mod hints;
-mod inclusion;
+pub(crate) mod inclusion;
 mod observe;
 mod proposals;
 mod quorums;
@@ -140,7 +140,7 @@ impl StepChecks {
         }
         for write in writes {
             batches::check(step, write, writes, &mut verdicts);
-            hints::check_settled(step, write, &mut verdicts);
+            hints::check_settled(step, write, writes, &mut verdicts);
             (self.dots).check_write(step, &process.requests, wall_ms, write, &mut verdicts);
             process.missed.note_write(step, write);
         }

@@ -14,22 +14,26 @@ use crate::world::{Process, SimulatedMachine, World};
 /// No coordinator counts a vote for longer, whatever the life of messages (rule C6).
 const VOTE_LIFE_MS_MAX: u64 = 10_000;
 
+impl SimulatedMachine {
+    pub(crate) fn disk_view(&self) -> DiskView<'_> {
+        let disk = &self.disk;
+        DiskView {
+            store: &disk.store,
+            history: &disk.past_rows,
+            incarnation: self.incarnation,
+            replaced_us: (self.is_disk_lost).then(|| disk.past_rows.begun_us().unwrap_or(u64::MAX)),
+            predecessors: &disk.predecessors,
+        }
+    }
+}
+
 impl DiskViews for Vec<SimulatedMachine> {
     fn disk(&self, node: NodeId) -> DiskView<'_> {
-        let of = &self[node.0 as usize - 1];
-        DiskView {
-            store: &of.disk.store,
-            history: &of.disk.past_rows,
-            incarnation: of.incarnation,
-            replaced_us: of
-                .is_disk_lost
-                .then(|| of.disk.past_rows.begun_us().unwrap_or(u64::MAX)),
-            has_damage: !of.disk.rotted.is_empty() || of.disk.store.has_damaged_table,
-        }
+        self[node.0 as usize - 1].disk_view()
     }
 
     fn has_damage(&self) -> bool {
-        self.iter().any(|of| of.is_disk_lost || self.disk(of.id).has_damage)
+        (self.iter()).any(|of| of.is_disk_lost || !of.disk.rotted.is_empty() || of.disk.store.has_damaged_table)
     }
 }
 
