@@ -75,10 +75,7 @@ impl World {
     pub(crate) fn check_replica_step(&mut self, monitor: &mut Monitor, member: usize, effects: &[Effect]) {
         let of = &mut self.members[member];
         let writes = of.disk.past_rows.end_step(self.now_us, of.incarnation);
-        // The simulator of jobs judges by its own oracles.
-        if !monitor.has_real_jobs
-            && let Some(step) = step_of(&self.members, member, self.now_us, self.plan.message_life_ms)
-        {
+        if let Some(step) = step_of(&self.members, member, self.now_us, self.plan.message_life_ms) {
             for (promise, verdict) in self.rules.replicas.check(&step, &writes, effects) {
                 report(monitor, self.now_us, promise, verdict);
             }
