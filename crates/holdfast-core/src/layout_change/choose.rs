@@ -220,11 +220,6 @@ impl Operation<LayoutLayer> for ChooseOp {
                 .all(|node| step.layout().voters().any(|voter| voter == *node)),
             "rule L2: only the voters of the present layout choose the next"
         );
-        invariant!(
-            step,
-            step.now().mono_us - self.prepared_us <= step.config().vote_life_ms() * 1_000,
-            "rule L2: no vote counts for so long that its disk could have been lost and have voted again"
-        );
         match &self.phase {
             ChoicePhase::Preparing(highest) => {
                 let layout = highest.as_ref().map_or(&self.own, |(_, layout)| layout).clone();

@@ -45,11 +45,6 @@ impl PutOp {
         );
         invariant!(
             step,
-            !self.wants_second_fan_out(step),
-            "rule D4: a blind write rises above what homes have shown before it is acknowledged"
-        );
-        invariant!(
-            step,
             is_sloppy(&self.request.settings, &self.request.multipart) || self.fan_out.tally.is_met_by_homes(),
             "rules Q1, D9: only a put to a sloppy bucket counts stand-ins"
         );

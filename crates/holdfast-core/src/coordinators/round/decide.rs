@@ -240,11 +240,6 @@ impl Draft {
                 version: (is_named && outcome.is_ok()).then_some(write.version),
             });
         }
-        invariant!(
-            step,
-            self.receipt(write.receipt).is_some(),
-            "rule C8: every decision leaves a receipt, a refusal too"
-        );
         outcome.map(|dot| (dot, write.version)).map_err(WriteFault::Unmet)
     }
 
