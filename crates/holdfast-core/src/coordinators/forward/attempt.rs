@@ -119,11 +119,6 @@ impl ForwardAttempt {
         self.wait_until(self.until_us.saturating_add(added_us));
     }
 
-    /// Whether the next home could take twice as long as the current one has, and still answer before the deadline.
-    pub(crate) const fn has_time_for_another(&self, now: Now) -> bool {
-        2 * now.mono_us.saturating_sub(self.asked_us) < self.deadline_us.saturating_sub(now.mono_us)
-    }
-
     /// Sets the timeout for the current home explicitly, for a request that needs no go-ahead.
     pub(crate) fn wait_ms(&mut self, now: Now, ms: u64) {
         self.wait_until(now.after_ms(ms));

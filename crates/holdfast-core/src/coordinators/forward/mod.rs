@@ -223,14 +223,12 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         }
         self.attempt.refused();
         self.refusals += 1;
-        // A quorum has shown that the upload is closed, which no layout changes. Another home may still find the object of
-        // a repeated completion, but a timeout there would turn a certain answer into an unknown one.
-        let is_closed = fault == WriteFault::NoSuchUpload;
-        if !is_closed && self.begins_again(step) {
+        // A quorum has shown that the upload is closed, which no layout changes, so the homes are not all asked again. Those
+        // that are left are still asked, because one of them may hold the object of a repeated completion.
+        if fault != WriteFault::NoSuchUpload && self.begins_again(step) {
             return Progress::Done;
         }
-        let has_time = !is_closed || self.attempt.has_time_for_another(step.now());
-        if has_time && self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {
+        if self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {
             return self.try_next(step);
         }
         // The refusing home has changed nothing, but an earlier home that never answered may have.

@@ -128,19 +128,6 @@ fn changes_of_the_layout_do_not_delay_the_refusal_of_a_completion() {
     });
 }
 
-/// The forwarding node asked one slow home after the other, until the deadline made the outcome unknown.
-#[test]
-fn slow_homes_refuse_a_late_completion_before_its_deadline() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, _, _, other]| {
-        create(cluster, a, settings(2));
-        complete(cluster, a);
-        must_put(cluster, 1, a, value("later"));
-        cluster.latency_us = |_, _| 100_000;
-        cluster.deadline_ms = 2_000;
-        matches!(cluster.ask(other, completion()), Answer::WriteFailed(error) if error.fault == WriteFault::NoSuchUpload)
-    });
-}
-
 /// The row of a completed upload was damaged, and a home that had missed the completion replaced it with its own. Two of
 /// three homes then had the upload as open.
 #[test]
