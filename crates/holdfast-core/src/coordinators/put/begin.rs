@@ -249,7 +249,12 @@ impl PutOp {
             .as_ref()
             .and_then(|copy| copy.record.find_request(self.request.id))
             .cloned();
-        let is_known = earlier.is_some() || step.rows().replaced_writes().find(self.request.id).is_some();
+        // Every attempt at an expiry has the same dot, so the record itself shows that one has taken effect.
+        let expired = (context.filter(|_| self.request.is_expiry))
+            .map(|read| self.expiry_dot(step, read))
+            .filter(|dot| before.as_ref().is_some_and(|copy| copy.record.context().covers(*dot)));
+        let is_known =
+            earlier.is_some() || expired.is_some() || step.rows().replaced_writes().find(self.request.id).is_some();
         if is_known && !step.disk().trust().is_confirmed() {
             // Fail the retry: this disk may be an old copy, so only other homes know the earlier attempt's outcome.
             self.fail(step, WriteFault::TimedOut { needed: 1, synced: 0 });
@@ -280,6 +285,10 @@ impl PutOp {
                 };
                 self.sibling.dot = earlier.dot;
                 return self.settle(step, before, context);
+            }
+            if let Some(dot) = expired {
+                self.sibling.dot = dot;
+                return self.settle(step, before.unwrap_or_default(), context);
             }
         }
         let own = match (context, &before) {

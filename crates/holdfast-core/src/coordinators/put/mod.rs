@@ -197,9 +197,23 @@ impl PutOp {
         step.disk_mut().wait(seq, SyncWaiter::OwnCopy(self.id));
     }
 
-    /// Issues a dot above all ticks that the write has seen. An expiry instead reuses the highest tick that its job has
-    /// read, because one more could tie with the next write and hide it. No node may issue so old a tick, so an
-    /// expiry's actor is its request id.
+    /// The dot of an expiry has the highest tick that its job has read, because one more could tie with the next write and
+    /// hide it. No node may issue so old a tick, so its actor is its request id.
+    fn expiry_dot(&self, step: &CoordinatorStep<'_>, read: &Context) -> Dot {
+        let tick = read.tick_max().max(Tick(1));
+        let tick = if step.is_planted(Planted::ExpiryAboveReadTick) {
+            tick.next()
+        } else {
+            tick
+        };
+        Dot {
+            actor: ActorId(self.request.id.0 as u64),
+            life: tick,
+            tick,
+        }
+    }
+
+    /// Issues a dot above all ticks that the write has seen, unless the write has a fixed one.
     fn new_dot(
         &mut self,
         step: &mut CoordinatorStep<'_>,
@@ -210,17 +224,7 @@ impl PutOp {
             return Ok(dot);
         }
         if self.request.is_expiry {
-            let tick = own.tick_max().max(Tick(1));
-            let tick = if step.is_planted(Planted::ExpiryAboveReadTick) {
-                tick.next()
-            } else {
-                tick
-            };
-            return Ok(Dot {
-                actor: ActorId(self.request.id.0 as u64),
-                life: tick,
-                tick,
-            });
+            return Ok(self.expiry_dot(step, own));
         }
         own.cover_attempts(self.sibling.request, self.request.granted_up_to);
         let highest = self.own_highest(step).map_err(|_| NotBegun::Damaged)?;

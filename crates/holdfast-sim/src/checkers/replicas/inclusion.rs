@@ -33,12 +33,6 @@ fn has_lock_fence(record: &Record) -> bool {
     record.context().tick_of(ActorId(u64::MAX - 1), Tick(0)).is_some()
 }
 
-/// An expiry has a fixed dot, whose actor is its request id. So its retry writes it again, also below the write that has
-/// replaced it. It hides nothing there, and the next merge drops it (rule D6).
-fn is_hidden_expiry(record: &Record, sibling: &Sibling) -> bool {
-    sibling.content.is_deletion() && sibling.dot.actor.0 == sibling.request.0 as u64 && record.newest() != Some(sibling)
-}
-
 /// Whether `held` is `other`, or a later state of it.
 pub fn includes(held: &Record, other: &Record) -> bool {
     let has_amendments =
@@ -56,7 +50,7 @@ pub fn includes(held: &Record, other: &Record) -> bool {
     has_lock_fence(held) && !has_lock_fence(other)
         || held.siblings().iter().all(|own| match other.find(own.dot) {
             Some(theirs) => has_amendments(own, theirs),
-            None => !own.is_covered_by(other.context()) || is_hidden_expiry(held, own),
+            None => !own.is_covered_by(other.context()),
         })
 }
 

@@ -159,3 +159,23 @@ fn an_expiry_does_not_tie_with_the_next_put() {
         stored(cluster, a, "k").is_some_and(|record| record.visible().is_some())
     });
 }
+
+/// The coordinator had forgotten the first attempt in a restart, and wrote the deletion back as a sibling of the value
+/// that had replaced it (rule D7).
+#[test]
+fn a_retried_expiry_writes_nothing_once_it_is_replaced() {
+    let (mut cluster, [a, ..]) = four_nodes(None);
+    let read = must_put(&mut cluster, 1, a, value("read"));
+    let expiry = Put {
+        context: Some(read.context),
+        value: PutValue::Expiry,
+        ..value("")
+    };
+    let first = must_put(&mut cluster, 77, a, expiry.clone());
+    must_put(&mut cluster, 2, a, value("next"));
+    cluster.restart(a);
+    cluster.pass_ms(10_000);
+    let before = stored(&cluster, a, "k");
+    assert_eq!(must_put(&mut cluster, 77, a, expiry).dot, first.dot);
+    assert_eq!(stored(&cluster, a, "k"), before);
+}
