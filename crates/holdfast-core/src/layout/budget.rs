@@ -92,12 +92,16 @@ impl Layout {
             has_undecided && with_damaged != lost && self.cover_with(&with_damaged, &quorums, facts).is_none();
 
         let sets = self.home_sets(facts);
-        let spare_homes = |(homes, needed): &HomeSet<'_>| {
-            let left = homes.iter().filter(|home| !lost.contains(home)).count();
-            left.checked_sub(*needed)
+        let spare_without = |absent: &BTreeSet<NodeId>| {
+            let spare_homes = |(homes, needed): &HomeSet<'_>| {
+                let left = homes.iter().filter(|home| !absent.contains(home)).count();
+                left.checked_sub(*needed)
+            };
+            sets.iter().map(spare_homes).min().flatten().filter(|_| !is_exceeded)
         };
-        let spare = sets.iter().map(spare_homes).min().flatten().filter(|_| !is_exceeded);
-        let writable_disks = spare.unwrap_or(0).min(durable_disks);
+        let spare = spare_without(&lost);
+        // A home refuses writes of a damaged record, whose repair would wait for a lost home (rule D2).
+        let writable_disks = spare_without(&with_damaged).unwrap_or(0).min(durable_disks);
         let until_half = self.losses_until_half(&lost, facts).filter(|_| !is_exceeded);
         let ends_in_half = |count: &usize| *count == writable_disks + 1 && *count <= durable_disks;
 
