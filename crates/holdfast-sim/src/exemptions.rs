@@ -36,10 +36,6 @@ pub enum Exemption {
     ThirdCopyLost,
     /// `BudgetHolds`: a record's hint was lost with its stand-in, and its homes have not had the time to compare (rule T1).
     HintLostWithStandIn,
-    /// `DamageReported`: a read of a row has failed in code that begins no repair of a record, so the member counts the
-    /// damage only when a client, a comparison or the scrub meets it. A damaged hint never counts.
-    /// Both are debts against rule R5.
-    DamageMetInPassing,
     /// `ReadsCurrent`: the disks of a single machine serve without an observer (rule Q6).
     SingleMachineServes,
     /// `HomesFirst`: gossip has not yet noticed the end of a fault between the reader and this home (rule F3).

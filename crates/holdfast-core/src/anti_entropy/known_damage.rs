@@ -37,6 +37,8 @@ enum EarlyScrub {
 pub(crate) struct KnownDamage {
     /// The keys whose record or small body is damaged on this disk. Fingerprints do not cover bodies.
     keys: BTreeSet<Place>,
+    /// How many rows were noted as unreadable at the end of the last input.
+    unreadable_count: u64,
     /// The last key whose repair was retried, so that keys which cannot be repaired do not starve the others.
     last_retried: Option<Place>,
     /// More damaged keys or pieces were found than can be remembered, so a scrub must find the rest again.
@@ -100,7 +102,7 @@ impl KnownDamage {
     pub(super) fn summary(&self, ranges: u64) -> DamageSummary {
         DamageSummary {
             is_damaged: self.is_marked,
-            rows: ranges.max(self.keys.len() as u64),
+            rows: ranges.max(self.keys.len() as u64).max(self.unreadable_count),
             is_lasting: self.is_lasting,
             is_unverified: self.is_unverified,
         }
@@ -146,6 +148,7 @@ impl AntiEntropyStep<'_> {
         let is_lasting = self.disk().has_lasting_damage();
         let is_found = is_lasting
             || !self.anti_entropy.damage.keys.is_empty()
+            || self.has_unreadable_rows()
             || self.fingerprints().damaged_ranges_count() > 0
             || self.chunks().pieces().has_damage()
             || self.acceptor().has_known_damage()
@@ -153,6 +156,8 @@ impl AntiEntropyStep<'_> {
         let is_scrubbing_registers = self.acceptor().is_scrubbing();
         let damage = &mut self.anti_entropy.damage;
         damage.is_lasting = is_lasting;
+        damage.unreadable_count = if is_found { self.unreadable.count() } else { 0 };
+        damage.has_overflowed |= self.unreadable.take_overflow();
         if !is_found && core::mem::take(&mut damage.has_overflowed) {
             (damage.is_unverified, damage.early_scrub) = (true, EarlyScrub::Due);
         }

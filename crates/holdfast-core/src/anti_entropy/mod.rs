@@ -3,8 +3,8 @@
 //!
 //! [`hinted_handoff`] delivers what a home missed while it was away. [`compare`] finds the keys
 //! that differ between two nodes, and [`read_repair`] makes all copies of a key equal. [`scrub`]
-//! finds damage on this node's disk, and [`chunk_repair`] replaces damaged chunks. `known_damage` says
-//! whether this disk counts as damaged, and `lasting_damage` when its rows are set aside.
+//! finds damage on this node's disk, and [`chunk_repair`] replaces damaged chunks. `unreadable_rows` notes
+//! the damage that any other read meets. `known_damage` says whether this disk counts as damaged, and `lasting_damage` when its rows are set aside.
 
 mod catch_up;
 pub(crate) mod chunk_repair;
@@ -24,6 +24,7 @@ pub(crate) mod schedule;
 pub(crate) mod scrub;
 pub(crate) mod scrub_memory;
 mod seen_siblings;
+pub(crate) mod unreadable_rows;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -48,6 +49,7 @@ use refill_deliveries::RefillDeliveries;
 use refill_turns::RefillTurns;
 use repair_progress::RepairProgress;
 use schedule::ComparisonTurns;
+use unreadable_rows::UnreadableRows;
 
 pub(crate) struct AntiEntropyLayer;
 
@@ -184,15 +186,21 @@ impl AntiEntropy {
 pub(crate) struct AntiEntropyStep<'a> {
     below: GcStep<'a>,
     anti_entropy: &'a mut AntiEntropy,
+    unreadable: &'a UnreadableRows,
     /// The anti-entropy operations that were spawned during this input, and begin at its end.
     pub(crate) spawned: Vec<Box<dyn Operation<AntiEntropyLayer>>>,
 }
 
 impl<'a> AntiEntropyStep<'a> {
-    pub(crate) const fn new(below: GcStep<'a>, anti_entropy: &'a mut AntiEntropy) -> Self {
+    pub(crate) const fn new(
+        below: GcStep<'a>,
+        anti_entropy: &'a mut AntiEntropy,
+        unreadable: &'a UnreadableRows,
+    ) -> Self {
         Self {
             below,
             anti_entropy,
+            unreadable,
             spawned: Vec::new(),
         }
     }

@@ -54,6 +54,7 @@ impl AntiEntropyStep<'_> {
         self.anti_entropy.lasting.member_returned();
         if self.disk().trust().is_confirmed() {
             self.repair_registry();
+            self.assign_unreadable_rows();
             self.retry_repairs();
             self.repair_hints();
             self.anti_entropy.compared_without_chunks.remove(&node);
@@ -104,6 +105,7 @@ impl AntiEntropyStep<'_> {
         }
         self.anti_entropy.next_compare_us = Some(self.now().mono_us.saturating_add(every_us));
         let (me, (preferred, unrelated)) = (self.me(), self.members_to_compare());
+        self.assign_unreadable_rows();
         self.repair_hints();
         self.retry_repairs();
         if let Some(node) = self.anti_entropy.turns.next(me, &preferred, &unrelated) {

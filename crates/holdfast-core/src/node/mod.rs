@@ -23,6 +23,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::anti_entropy::repair_all::RepairAllOp;
+use crate::anti_entropy::unreadable_rows::UnreadableRows;
 use crate::anti_entropy::{AntiEntropy, AntiEntropyStep};
 use crate::bodies::serve::track_piece_refill;
 use crate::config::NodeConfig;
@@ -139,6 +140,7 @@ pub struct Node {
     replica: Replica,
     gc: GarbageCollection,
     anti_entropy: AntiEntropy,
+    unreadable: UnreadableRows,
     coordinators: Coordinators,
     layout_work: LayoutWork,
     other_stamps: stamps::OtherStamps,
@@ -170,6 +172,7 @@ impl Node {
         effects: &mut Vec<Effect>,
         act: impl FnOnce(&mut NodeDispatch<'_>),
     ) {
+        let storage = &mut self.unreadable.watch(storage);
         let step = ReplicaStep::new(
             clock,
             &self.config,
@@ -178,7 +181,11 @@ impl Node {
             storage,
             effects,
         );
-        let step = AntiEntropyStep::new(GcStep::new(step, &mut self.gc), &mut self.anti_entropy);
+        let step = AntiEntropyStep::new(
+            GcStep::new(step, &mut self.gc),
+            &mut self.anti_entropy,
+            &self.unreadable,
+        );
         let mut dispatch = NodeDispatch {
             step: LayoutStep::new(
                 CoordinatorStep::new(step, &mut self.coordinators),

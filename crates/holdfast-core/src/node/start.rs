@@ -4,6 +4,7 @@
 use super::Node;
 use super::operations::Operations;
 use crate::anti_entropy::AntiEntropy;
+use crate::anti_entropy::unreadable_rows::UnreadableRows;
 use crate::config::NodeConfig;
 use crate::coordinators::Coordinators;
 use crate::gc::GarbageCollection;
@@ -44,6 +45,7 @@ impl Node {
                 anti_entropy,
                 coordinators: Coordinators::default(),
                 layout_work: LayoutWork::default(),
+                unreadable: UnreadableRows::default(),
                 other_stamps: OtherStamps::default(),
                 operations: Operations::default(),
             },

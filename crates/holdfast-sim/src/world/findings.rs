@@ -5,7 +5,7 @@
 //! synced since.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdfast_core::types::erasure::PieceId;
@@ -77,29 +77,11 @@ pub struct Findings {
     met: RefCell<Vec<Item>>,
     /// Each with the time at which it was found.
     known: BTreeMap<Item, (u64, Progress)>,
-    /// The records and bodies among them whose repair the member has begun.
-    in_repair: BTreeSet<Item>,
 }
 
 impl Findings {
     pub fn note_failed_read(&self, item: Item) {
         self.met.borrow_mut().push(item);
-    }
-
-    /// The member asks another home for its copy of the key with this row.
-    pub fn note_repair(&mut self, now_us: u64, row: &[u8]) {
-        for (item, state) in &mut self.known {
-            let is_meant = matches!(item, Item::Row(Space::Rows | Space::Bodies, key) if key.starts_with(row));
-            if is_meant && self.in_repair.insert(item.clone()) && matches!(state.1, Progress::Missed) {
-                *state = (now_us, Progress::Found);
-            }
-        }
-    }
-
-    /// Whether a read of this row has failed, but the member has begun no repair of it. A register counts in any case.
-    #[must_use]
-    pub fn is_met_in_passing(&self, item: &Item) -> bool {
-        matches!(item, Item::Row(space, _) if *space != Space::Registers) && !self.in_repair.contains(item)
     }
 
     pub fn note_restart(&mut self) {
@@ -120,7 +102,6 @@ impl Findings {
             return false;
         }
         self.known.retain(|item, _| item.is_damaged(store));
-        self.in_repair.retain(|item| self.known.contains_key(item));
         let count_before = self.known.len();
         for item in self.met.get_mut().drain(..).filter(|item| item.is_damaged(store)) {
             self.known.entry(item).or_insert((now_us, Progress::Found));

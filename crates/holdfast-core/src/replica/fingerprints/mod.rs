@@ -378,7 +378,7 @@ impl Fingerprints<'_> {
     }
 
     /// Marks a row as unreadable, so that comparisons fetch it again.
-    pub(super) fn mark_damaged(&mut self, space: Space, key: &[u8]) {
+    pub(crate) fn mark_damaged(&mut self, space: Space, key: &[u8]) {
         if let Some(segments) = self.state.of(space) {
             segments.mark_damaged(key);
         }

@@ -13,7 +13,6 @@ use holdfast_core::wire::piece_message::PieceRequest;
 use crate::checkers::failures::holdings::Stored;
 use crate::checkers::failures::trust::{self, Conduct, DiskReport};
 use crate::coverage::Situation;
-use crate::exemptions::Exemption;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
@@ -73,11 +72,8 @@ impl World {
         {
             return monitor.decline(Promise::DamageReported, "the row's bucket is deleted");
         }
-        let findings = &self.members[member].disk.findings;
-        let is_excused = missed.as_ref().is_some_and(|item| findings.is_met_in_passing(item));
         let found = missed.map(|item| format!("n{member} has found that it cannot read {item}, but reports no damage"));
-        let excuse = is_excused.then_some(Exemption::DamageMetInPassing);
-        monitor.report_unless(self.now_us, Promise::DamageReported, found, excuse);
+        monitor.report(self.now_us, Promise::DamageReported, found);
     }
 
     /// Whether some running member knows that this bucket has been deleted.
@@ -166,17 +162,7 @@ impl World {
     }
 
     /// Checks a message that a member sends.
-    pub(crate) fn check_conduct(&mut self, monitor: &mut Monitor, from: usize, to: usize, message: &Message) {
-        if let (
-            Message::Read {
-                place, to_merge: true, ..
-            },
-            Some(of),
-        ) = (message, self.members.get_mut(from))
-            && !of.disk.findings.is_empty()
-        {
-            of.disk.findings.note_repair(self.now_us, &place.row_key());
-        }
+    pub(crate) fn check_conduct(&self, monitor: &mut Monitor, from: usize, to: usize, message: &Message) {
         let Some(node) = self.node_of(from).filter(|_| !self.rules.conduct[from].was_sound) else {
             return;
         };

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::Space;
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Request, WriteChunk};
 
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, put, settings};
@@ -120,4 +121,22 @@ fn a_hint_whose_body_is_damaged_goes_as_well() {
 #[test]
 fn a_chunk_of_which_it_cannot_be_read_to_whom_it_is_owed_goes_to_all_its_homes() {
     hints_are_gone_once_the_home_is_back(Space::ChunkHints);
+}
+
+/// A stand-in with an unreadable hint reported no damage, so the budget promised a copy that did not exist (rule R5).
+#[test]
+fn a_damaged_hint_counts_until_it_is_gone() {
+    for space in [Space::Hints, Space::HintBodies] {
+        let (mut cluster, away) = with_hints();
+        let holder = rot_first(&mut cluster, space);
+        let is_damaged = |cluster: &SmallCluster| cluster.nodes[holder].0.disk_health().damage.is_damaged;
+        // The handoff meets the damage, and no repair can read the homes.
+        cluster.loses = |_, _, message| matches!(message, Message::Read { to_merge: true, .. });
+        come_back(&mut cluster, away);
+        cluster.pass_ms(2 * COMPARE_EVERY_MS);
+        assert!(is_damaged(&cluster), "{space:?}");
+        cluster.loses = |_, _, _| false;
+        cluster.pass_ms(2 * COMPARE_EVERY_MS);
+        assert!(!is_damaged(&cluster), "{space:?}");
+    }
 }

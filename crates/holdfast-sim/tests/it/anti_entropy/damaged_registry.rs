@@ -57,11 +57,14 @@ fn a_damaged_entry_is_requested_until_it_is_back() {
 fn a_registry_that_cannot_be_listed_is_compared_until_it_can() {
     must_hold(four_nodes_with_bucket(None), |cluster, [a, ..]| {
         damage(cluster, a, Space::Rows, &entry("bucket"));
+        // This disk can tell the row's key, so a read repair would bring the entry back without a comparison.
+        cluster.loses = |_, to, message| to == roles()[0] && matches!(message, Message::ReadReply { .. });
         cluster.restart(a);
         // By then the backoff of ordinary retries exceeds the rest of the story, and no periodic comparison is due (rule A1).
         cluster.pass_ms(3_000_000);
         assert!(!knows(cluster, a, "bucket"));
         cluster.loses_comparisons = false;
+        cluster.loses = |_, _, _| false;
         cluster.pass_ms(30_000);
         knows(cluster, a, "bucket")
     });

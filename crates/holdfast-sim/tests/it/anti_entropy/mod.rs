@@ -9,3 +9,4 @@ mod damaged_rows;
 mod handoff;
 mod hint_holders;
 mod repair;
+mod unreadable_rows;

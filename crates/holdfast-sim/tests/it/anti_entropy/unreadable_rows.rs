@@ -1,0 +1,67 @@
+//! Damage counts whichever read has met it, and stops counting when it is gone (rule R5).
+
+use holdfast_core::types::storage::{Batch, Space, Storage};
+use holdfast_core::wire::message::Message;
+use holdfast_core::wire::request::{Get, Request, WantedBodies};
+
+use crate::one_key::{damage, four_nodes_with_bucket, must_put, place, read, value};
+use crate::outdated_homes::list;
+use crate::small_cluster::{SmallCluster, key, settings};
+
+fn is_damaged(cluster: &SmallCluster, at: usize) -> bool {
+    cluster.nodes[at].0.disk_health().damage.is_damaged
+}
+
+fn with_value() -> (SmallCluster, [usize; 4]) {
+    let (mut cluster, roles) = four_nodes_with_bucket(None);
+    must_put(&mut cluster, 1, roles[0], value("kept"));
+    cluster.pass_ms(10_000);
+    (cluster, roles)
+}
+
+/// The return of a member has the repairs retried.
+fn heals(cluster: &mut SmallCluster, at: usize, returning: usize) -> bool {
+    cluster.loses_comparisons = false;
+    cluster.restart(returning);
+    cluster.pass_ms(20_000);
+    !is_damaged(cluster, at) && read(cluster, at, 3) == ["kept"]
+}
+
+/// The home answered `Damaged` and noted nothing. A missing body fails no read of the disk, so only that answer shows it.
+#[test]
+fn damage_that_only_the_repair_of_another_home_meets_counts_until_it_is_repaired() {
+    let (mut cluster, [a, b, _, other]) = with_value();
+    damage(&mut cluster, a, Space::Rows, &place("k"));
+    let mut batch = Batch::default();
+    let bodies = cluster.nodes[b].1.rows(Space::Bodies);
+    for (row, _) in bodies.filter(|(row, _)| row.starts_with(&place("k").row_key())) {
+        batch.remove(Space::Bodies, row.to_vec());
+    }
+    cluster.nodes[b].1.write(batch);
+    cluster.delay(move |_, to, message| to == b && matches!(message, Message::Read { to_merge: false, .. }));
+    let get = Get {
+        settings: settings(2),
+        key: key("k"),
+        r: Some(1),
+        bodies: WantedBodies::All,
+        version: None,
+    };
+    cluster.ask(a, Request::Get(get));
+    cluster.pass_ms(1_000);
+    assert!(is_damaged(&cluster, b));
+    cluster.delayed.clear();
+    cluster.end_delays();
+    assert!(heals(&mut cluster, b, other));
+}
+
+/// A listing failed at the row, and its member neither counted nor repaired it.
+#[test]
+fn damage_that_only_a_listing_meets_counts_until_it_is_repaired() {
+    let (mut cluster, [a, _, c, _]) = with_value();
+    damage(&mut cluster, a, Space::Rows, &place("k"));
+    cluster.loses = |_, _, message| matches!(message, Message::Read { .. });
+    cluster.ask(a, list(settings(2)));
+    assert!(is_damaged(&cluster, a));
+    cluster.loses = |_, _, _| false;
+    assert!(heals(&mut cluster, a, c));
+}
