@@ -39,7 +39,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::ReceiptsOmittedEarly, &[Rounds], &[Loss], 0),
     (Planted::StrayNotListed, &[Erasure], &[Partition], 0),
     (Planted::RefillEndsEarly, &[Collection], &[DiskLost], 0),
-    (Planted::PartsNotFilled, &[Members], &[Loss], 0),
+    (Planted::PartsNotFilled, &[Members, Uploads], &[Loss], 0),
     (Planted::LastVoteContinued, &[Members], &[Loss], 28),
     (Planted::OwnHintUnread, &[Plain], &[Partition], 1),
     (Planted::JudgedVersionNotProposed, &[Versions], &[Loss], 1),

@@ -13,7 +13,7 @@ const CROSSED_PER_CENT_MAX: u64 = 130;
 const CROSSED_BYTES_PER_OBJECT_MAX: u64 = 600;
 
 /// The exemptions end here, a little beyond the worst that `--catch-up` shows, so that a regression fails.
-const EXCUSED_CROSSED_PER_CENT_MAX: u64 = 6_400;
+const EXCUSED_CROSSED_PER_CENT_MAX: u64 = 3_200;
 const EXCUSED_SHARE_MIN: u64 = 2;
 
 /// Time to reconnect and to find the differences, which does not grow with the missed bytes.
