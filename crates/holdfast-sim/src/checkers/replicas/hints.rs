@@ -12,7 +12,7 @@ use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::format::hint::{decode_hint, decode_owed};
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::Answer;
+use holdfast_core::wire::request::{Answer, Request};
 
 use super::inclusion::includes;
 use super::proposals::Commit;
@@ -128,7 +128,9 @@ impl MissedWrites {
             return;
         };
         let has_record = !served.needs_round() || commit.is_some_and(|commit| commit.has_records);
-        if !settings.sloppy || settings.strict || !has_record {
+        // Only homes take the writes of an import (rule M4).
+        let is_by_import = matches!(&served.request.what, Request::Put(put) if put.is_by_import());
+        if !settings.sloppy || settings.strict || !has_record || is_by_import {
             return;
         }
         let (layout, homes) = (step.node.layout(), BTreeSet::from_iter(&outcome.preference_list));
