@@ -100,7 +100,7 @@ listed_enum! {
         FarTransfers,
         /// A partition cut off exactly one zone of several members.
         ZonesCutOff,
-        /// A write failed in such a zone, because the layout requires a second one (rule Z2).
+        /// A write failed in a zone that was cut off, because the layout requires a second zone (rule Z2).
         SecondZonesLacked,
         Kills,
         PowerCuts,

@@ -95,7 +95,7 @@ impl RowHistory {
     }
 }
 
-/// A disk with its past.
+/// A member's disk, together with the earlier values of its rows.
 #[derive(Clone, Copy)]
 pub struct DiskView<'a> {
     pub store: &'a MemoryStore,

@@ -26,7 +26,7 @@ const LOWERED_PER_MILLE: u64 = 400;
 /// So many listings of a partition's chunks fail. The first scan of a handover only counts, and the second one sends.
 const INDEX_ERRORS: u8 = 2;
 
-/// The handovers of chunks that are disturbed, per mille.
+/// The share of chunk handovers into which a fault is injected, per mille.
 const DISTURBED_PER_MILLE: u64 = 300;
 
 /// The comparison requests of a hindered refill that are refused, per mille.

@@ -75,7 +75,7 @@ enum Progress {
 pub struct Findings {
     /// The reads that have failed in the present step.
     met: RefCell<Vec<Item>>,
-    /// Each with the time at which it was found.
+    /// The damaged items, each with the time of its first failed read and whether the member has reported it.
     known: BTreeMap<Item, (u64, Progress)>,
 }
 

@@ -158,7 +158,7 @@ impl World {
         if self.members[observer].isolations.explain_delay(self.now_us, pair) {
             return Some(Exemption::ObserverWasIsolated);
         }
-        // Old news spreads, so it outlives the process that got it or brought it.
+        // Gossip passes outdated facts on, so they can mislead an observer after their first receiver has restarted.
         let mut misled_us = self.contacts.iter().filter_map(|contacts| contacts[dead].misled_us);
         let is_misled = misled_us.any(|at_us| died_us <= at_us && self.now_us < at_us + DEAD_WITHIN_US)
             || self.is_misled_by_isolated(observer, dead);
