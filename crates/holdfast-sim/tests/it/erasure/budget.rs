@@ -104,6 +104,18 @@ fn the_figures_of_common_clusters() {
     }
 }
 
+/// With five copies on four members, the budget allowed a loss beside a damaged member. The two sound members that were
+/// left could not write the damaged key.
+#[test]
+fn a_damaged_member_counts_for_no_quorum() {
+    let facts = CodeFacts {
+        damaged: [node_at(0)].into(),
+        ..CodeFacts::default()
+    };
+    let budget = layout_of(2, 4, 4).budget(&facts, &Losses::default());
+    assert_eq!([budget.disks, budget.writable_disks, budget.durable_disks], [0, 0, 1]);
+}
+
 /// Two nodes of one host are never homes of the same key, but one can stand in beside the other.
 #[test]
 fn a_lost_stand_in_counts() {
