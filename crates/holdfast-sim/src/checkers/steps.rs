@@ -278,7 +278,10 @@ impl World {
             return;
         };
         let (actor, layout, registry) = (node.actor(), node.layout().clone(), node.registry());
-        for change in of.disk.take_changes() {
+        let changes = of.disk.take_changes();
+        let of_uploads = changes.iter().filter(|change| change.space == Space::Uploads);
+        let upload_batches = Vec::from_iter(of_uploads.map(|change| change.seq));
+        for change in changes {
             self.reads.note_change(self.now_us, member, &change);
             self.rules.note_row(self.now_us, member, &change);
             let homes = (layout.stamp() != LayoutStamp::FOUNDING)
@@ -297,7 +300,8 @@ impl World {
                 monitor.row_handed_over(self.now_us, NodeIx(member), &change, &homes);
                 continue;
             }
-            let judgement = self.begun_by_a_wrong_clock(monitor, member, cause, &change);
+            let is_completion = upload_batches.contains(&change.seq);
+            let judgement = self.begun_by_a_wrong_clock(monitor, member, cause, &change, is_completion);
             monitor.judge(self.now_us, Promise::RightClockFirst, judgement);
             if !monitor.has_real_jobs {
                 monitor.row_written(self.now_us, NodeIx(member), actor, cause, &change);

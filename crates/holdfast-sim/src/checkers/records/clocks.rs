@@ -13,7 +13,7 @@ use holdfast_core::layout::Layout;
 use holdfast_core::types::ids::NodeId;
 
 use crate::judgements::Judgement;
-use crate::judgements::Unjudged::NoCase;
+use crate::judgements::Unjudged::{Declined, NoCase};
 use crate::monitor::Monitor;
 use crate::observation::{Cause, RowChange};
 use crate::promise::Promise;
@@ -127,6 +127,7 @@ impl World {
         member: usize,
         cause: Cause,
         change: &RowChange,
+        is_completion: bool,
     ) -> Judgement {
         let of = &self.members[member];
         let Process::Up(node) = &of.process else {
@@ -139,6 +140,10 @@ impl World {
             Cause::Other => return Err(NoCase),
         };
         let homes = monitor.begun(node.actor(), node.layout(), change).ok_or(NoCase)?;
+        // A completion begins when it reads its upload. What the node believes of the clocks may have changed since.
+        if is_completion {
+            return Err(Declined("a completion has begun before its first dot"));
+        }
         let views = node.members(of.clock.read(self.now_us));
         let heard = counted_leads(of.id, node.layout(), &views);
         let others = views.iter().filter(|view| view.node != of.id && view.node != by);

@@ -69,6 +69,19 @@ fn has_row(cluster: &SmallCluster, at: usize) -> bool {
     row_of(cluster, at, Space::Uploads, &place("k")).is_some()
 }
 
+/// The checker `RightClockFirst` cannot judge completions (rule S4).
+#[test]
+fn a_home_whose_clock_is_off_forwards_a_completion() {
+    must_hold(four_nodes(None), |cluster, [a, b, ..]| {
+        create(cluster, b, settings(2));
+        cluster.set_clock(a, -30_000);
+        cluster.pass_ms(30_000);
+        assert!(cluster.nodes[a].0.clock_off_ms().is_some());
+        let answer = cluster.ask(a, completion());
+        matches!(answer, Answer::Put(done) if done.dot.actor != cluster.nodes[a].0.actor())
+    });
+}
+
 /// A repeated completion found the object, which a repair had brought without the upload's row. It
 /// reported success, and the upload stayed open on that disk.
 #[test]
