@@ -19,6 +19,8 @@ pub(in crate::bodies) struct GatherInParts {
     /// Gathers the whole range at first, and then one part at a time.
     present: Gather,
     sources: Vec<Source>,
+    /// The piece that this node makes.
+    own: Piece,
     /// The parts that follow the present one, the next one last.
     later: Vec<Range<u32>>,
     earlier: Vec<Gathered>,
@@ -39,6 +41,7 @@ impl GatherInParts {
         Self {
             present,
             sources,
+            own,
             later: Vec::new(),
             earlier: Vec::new(),
         }
@@ -58,6 +61,7 @@ impl GatherInParts {
         match self.present.handle(step, event)? {
             Ok(part) => self.earlier.push(part),
             Err(GatherFault::Short) if self.halve(step) => {}
+            Err(GatherFault::Short) if self.has_skipped_own_piece(step) => return Some(Err(GatherFault::Unreadable)),
             Err(fault) => return Some(Err(fault)),
         }
         let Some(range) = self.later.pop() else {
@@ -73,13 +77,20 @@ impl GatherInParts {
         self.handle(step, OperationEvent::Start)
     }
 
+    /// Whether this disk holds the piece that it makes, has not read it, and does not know it to be corrupt. That is so
+    /// after an I/O error, and the piece may then be the one that completes the stripe.
+    fn has_skipped_own_piece(&self, step: &ReplicaStep<'_>) -> bool {
+        let own = (step.me(), self.own);
+        self.sources.iter().any(|source| (source.node, source.piece) == own)
+            && self.present.unusable.contains(&own)
+            && !step.chunks().pieces().is_corrupt(self.present.piece_id(self.own))
+    }
+
     /// Splits the present range, unless it is one block or no damaged piece could have a part of it.
     fn halve(&mut self, step: &ReplicaStep<'_>) -> bool {
         let (present, pieces, block_bytes) = (&self.present, step.chunks().pieces(), step.config().block_bytes);
-        let has_rotted_here = |&(node, piece): &(_, Piece)| {
-            let id = present.piece_id(piece);
-            node == step.me() && pieces.is_damaged(id) && !pieces.is_doubted(id)
-        };
+        let has_rotted_here =
+            |&(node, piece): &(_, Piece)| node == step.me() && pieces.is_corrupt(present.piece_id(piece));
         let Range { start, end } = present.wanted.range;
         let middle = start + (end - start).div_ceil(block_bytes) / 2 * block_bytes;
         let may_help = middle > start && (present.has_met_damage || present.unusable.iter().any(has_rotted_here));

@@ -137,7 +137,12 @@ impl PieceWork {
     }
 
     pub(crate) fn is_beyond_repair(&self, id: PieceId) -> bool {
-        self.is_damaged(id) && !self.is_doubted(id) && self.beyond_repair.contains(&(id.chunk, id.piece))
+        self.is_corrupt(id) && self.beyond_repair.contains(&(id.chunk, id.piece))
+    }
+
+    /// Whether a piece has failed its checksum. One that only had an I/O error may be intact.
+    pub(crate) fn is_corrupt(&self, id: PieceId) -> bool {
+        self.is_damaged(id) && !self.is_doubted(id)
     }
 
     pub(crate) fn is_doubted(&self, id: PieceId) -> bool {

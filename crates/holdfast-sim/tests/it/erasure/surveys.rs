@@ -9,8 +9,8 @@ use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::request::{Answer, ReadFault, Request};
 
 use super::one_chunk::{
-    blind_read, body, coded, commit, convert, copied, edit, erase, fragment, happens, holdings, is_at_rest, is_make,
-    is_write, piece_request, pieces, wait_for, write,
+    blind_read, body, coded, commit, convert, copied, edit, erase, fragment, happens, holdings, is_at_rest,
+    is_in_place, is_make, is_read, is_write, piece_request, pieces, wait_for, write,
 };
 use super::reads::forge;
 use crate::small_cluster::{SmallCluster, key, must_hold, node_at};
@@ -112,6 +112,24 @@ fn a_short_chunk_of_an_object_is_reported_and_its_fragment_moves() {
     // The drained member deletes nothing because of a survey.
     assert_eq!(pieces(&cluster, roles[0]).len(), 1);
     assert_eq!(pieces(&cluster, roles[3]), pieces(&cluster, roles[0]));
+}
+
+/// A home rebuilt its fragment after an I/O error, and called the chunk short because the other fragments were too few.
+/// A drained member then reported the object as lost.
+#[test]
+fn a_fragment_with_an_io_error_makes_no_chunk_short() {
+    let (mut cluster, [a, b, c, d]) = coded::<2, 1, 4>(None);
+    write(&mut cluster, d);
+    commit(&mut cluster, d);
+    erase(&mut cluster, b);
+    cluster.failing_chunks = vec![a];
+    assert!(!is_read(&mut cluster, d));
+    edit(&mut cluster, b, Drain(node_at(c)));
+    cluster.pass_ms(30_000);
+    assert!(!cluster.events.contains(&ClusterEvent::ChunkShort { of: key("k") }));
+    cluster.failing_chunks.clear();
+    wait_for(&mut cluster, |cluster| is_at_rest(cluster.nodes[b].0.layout()));
+    assert!(is_in_place(&cluster, b));
 }
 
 /// Old copies brought back k fragments of a collected chunk, and one of them was wrong.
