@@ -2,8 +2,10 @@
 //! (rules G3, L5).
 //!
 //! That holds for a former home's rows and for tombstones alike, and for records, versions, uploads and parts. A member *has
-//! had* a row if one of its disks has at some time synced a value that includes it.
+//! had* a row if one of its disks has at some time synced a value that includes it. An acknowledgement needs more: the
+//! present disk has held such a value, synced, since the request arrived.
 
+use bytes::Bytes;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
 use holdfast_core::types::storage::{Space, Storage};
@@ -26,6 +28,24 @@ use crate::world::disk_history::RowWrite;
 
 const CHANGED: &str = "the request has changed between its arrivals";
 
+/// When a member must have held a synced value.
+#[derive(Clone, Copy)]
+enum Period {
+    /// At any time, also on a disk that it has lost.
+    Ever,
+    /// At some moment since this time in microseconds, on its present disk.
+    Since(u64),
+}
+
+impl Period {
+    fn has_synced(self, disk: DiskView<'_>, space: Space, key: &[u8], test: impl Fn(&Bytes) -> bool) -> Option<bool> {
+        match self {
+            Self::Ever => disk.has_ever_synced(space, key, test),
+            Self::Since(since_us) => disk.has_synced(space, key, since_us, test),
+        }
+    }
+}
+
 fn is_closed(upload: &[u8]) -> bool {
     decode_upload(upload).is_ok_and(|row| row.info.state != UploadState::Open)
 }
@@ -34,14 +54,20 @@ fn includes_record(own: &[u8], theirs: &Record) -> bool {
     record_in(Space::Rows, own).is_some_and(|own| includes(&own, theirs))
 }
 
-fn has_closed_upload_of(disk: DiskView<'_>, part_key: &[u8]) -> Option<bool> {
-    disk.has_ever_synced(Space::Uploads, upload_key_of(part_key), |upload| is_closed(upload))
+fn has_closed_upload_of(disk: DiskView<'_>, period: Period, part_key: &[u8]) -> Option<bool> {
+    period.has_synced(disk, Space::Uploads, upload_key_of(part_key), |upload| {
+        is_closed(upload)
+    })
 }
 
 /// Whether a member has had a record, an upload, a part or a register. The parts of a closed upload are of no use. `None` if
 /// the member's row has been unreadable.
 pub(crate) fn has_had(disk: DiskView<'_>, space: Space, key: &[u8], theirs: &[u8]) -> Option<bool> {
-    let has_row = disk.has_ever_synced(space, key, |own| {
+    has_had_in(disk, Period::Ever, space, key, theirs)
+}
+
+fn has_had_in(disk: DiskView<'_>, period: Period, space: Space, key: &[u8], theirs: &[u8]) -> Option<bool> {
+    let has_row = period.has_synced(disk, space, key, |own| {
         own == theirs
             || match space {
                 Space::Rows => record_in(space, theirs).is_some_and(|theirs| includes_record(own, &theirs)),
@@ -50,7 +76,8 @@ pub(crate) fn has_had(disk: DiskView<'_>, space: Space, key: &[u8], theirs: &[u8
             }
     });
     if space == Space::Parts && has_row != Some(true) {
-        return has_closed_upload_of(disk, key).and_then(|is_closed| if is_closed { Some(true) } else { has_row });
+        return has_closed_upload_of(disk, period, key)
+            .and_then(|is_closed| if is_closed { Some(true) } else { has_row });
     }
     has_row
 }
@@ -77,7 +104,7 @@ impl World {
         let is_over = || match write.space {
             Space::Rows => decode_row(row).is_ok_and(|(_, record)| record.is_tombstone()),
             Space::Uploads => is_closed(row),
-            _ => has_closed_upload_of(of.disk_view(), &write.key) != Some(false),
+            _ => has_closed_upload_of(of.disk_view(), Period::Ever, &write.key) != Some(false),
         };
         let others = homes
             .iter()
@@ -126,20 +153,20 @@ impl World {
             }
             ([Message::WriteMultipart { .. }, ..], _) => monitor.decline(Promise::UploadsKept, CHANGED),
             (
-                asked,
+                _,
                 Message::LayoutReply {
                     result: Ok(LayoutReply::Merged),
                     ..
                 },
             ) => {
-                monitor.judge(self.now_us, Promise::ClaimsSynced, self.check_merged(member, asked));
+                monitor.judge(self.now_us, Promise::ClaimsSynced, self.check_merged(member, request));
             }
             _ => {}
         }
     }
 
-    fn check_merged(&self, member: usize, asked: &[Message]) -> Judgement {
-        let [Message::Layout { ask, .. }] = asked else {
+    fn check_merged(&self, member: usize, request: &Arrivals) -> Judgement {
+        let [Message::Layout { ask, .. }] = &request.messages[..] else {
             return Err(Declined(CHANGED));
         };
         let LayoutRequest::Merge(moved) = &**ask else {
@@ -147,14 +174,17 @@ impl World {
         };
         let disk = self.members[member].disk_view();
         let records = moved.records.iter().map(|(place, copy)| {
-            let is_synced =
-                disk.has_ever_synced(Space::Rows, &place.row_key(), |own| includes_record(own, &copy.record));
+            let is_synced = disk.has_synced_record(Space::Rows, place, request.arrived_us, |own| {
+                includes(own, &copy.record)
+            });
             (
                 Space::Rows,
                 is_synced.filter(|is_synced| *is_synced || !self.has_rotted_anywhere(place)),
             )
         });
-        let multipart = (moved.multipart.iter()).map(|row| (row.space, has_had(disk, row.space, &row.key, &row.value)));
+        let period = Period::Since(request.arrived_us);
+        let multipart =
+            (moved.multipart.iter()).map(|row| (row.space, has_had_in(disk, period, row.space, &row.key, &row.value)));
         let rows = Vec::from_iter(records.chain(multipart));
         let unsynced = rows.iter().find(|(_, is_synced)| *is_synced == Some(false));
         if unsynced.is_none() && rows.iter().any(|(_, is_synced)| is_synced.is_none()) {
