@@ -347,7 +347,7 @@ impl World {
             let found = dots::check_message(&monitor.truth, envelope);
             monitor.report(self.now_us, Promise::OneDotOneValue, found);
         }
-        self.check_conduct(monitor, from, to, &envelope.message);
+        self.check_conduct(monitor, from, to, envelope);
         self.check_put_message(monitor, from, to, envelope);
         self.check_rules_of_message(monitor, from, to, envelope);
         self.check_evidence(monitor, from, to, &envelope.message);

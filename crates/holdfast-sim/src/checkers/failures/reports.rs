@@ -12,6 +12,7 @@ use holdfast_core::wire::piece_message::PieceRequest;
 
 use crate::checkers::failures::holdings::Stored;
 use crate::checkers::failures::trust::{self, Conduct, DiskReport};
+use crate::checkers::layouts::fences::stamp_of;
 use crate::coverage::Situation;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
@@ -156,19 +157,31 @@ impl World {
         {
             compared.insert(sender);
         }
-        if let (Process::Up(node), false) = (&of.process, self.rules.conduct[to].was_sound) {
-            self.rules.conduct[to].note_arrival(node, of.id, sender, envelope);
+        // A request of a later layout waits for that layout, with which a sole member may begin a refill.
+        if let Process::Up(node) = &of.process
+            && (node.trust() != Trust::Sound || stamp_of(&envelope.header) > node.layout().stamp())
+        {
+            self.rules.conduct[to].note_arrival(node, sender, envelope);
         }
     }
 
-    /// Checks a message that a member sends.
-    pub(crate) fn check_conduct(&self, monitor: &mut Monitor, from: usize, to: usize, message: &Message) {
-        let Some(node) = self.node_of(from).filter(|_| !self.rules.conduct[from].was_sound) else {
+    /// Checks a message that a member sends while it does not trust its disk.
+    pub(crate) fn check_conduct(&self, monitor: &mut Monitor, from: usize, to: usize, sent: &Envelope) {
+        let Some(node) = self.node_of(from).filter(|node| node.trust() != Trust::Sound) else {
             return;
         };
-        let found = self.rules.conduct[from].check_sent(node, self.id_of(to), message);
-        if found.is_some() && node.half().is_some() {
+        let (receiver, message) = (self.id_of(to), &sent.message);
+        let found = self.rules.conduct[from].check_sent(node, self.ids[from], receiver, message);
+        if found.is_some() && trust::is_read_in_half(node, message) {
             return monitor.decline(Promise::UntrustedAbstains, "half of a machine serves reads");
+        }
+        // A reply that has waited for a sync carries the stamp of the layout in which its request was served.
+        let request = self.rules.claims.requests[from].answered_by(receiver, message);
+        if found.is_some() && request.is_some_and(|request| request.sound_in == Some(stamp_of(&sent.header))) {
+            return monitor.decline(
+                Promise::UntrustedAbstains,
+                "the request arrived while the disk was trusted",
+            );
         }
         let found = found.map(|what| format!("n{from} is {:?}, but {what} for n{to}", node.trust()));
         monitor.report(self.now_us, Promise::UntrustedAbstains, found);

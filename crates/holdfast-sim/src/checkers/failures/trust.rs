@@ -3,7 +3,7 @@
 //! The world knows which disks it has lost or restored, and which messages have reached each process. A member that answers
 //! too early does harm only if it is asked for the very write that it lacks, so these checks judge the answer itself.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::layout::{LayoutStamp, MemberRole};
 use holdfast_core::node::Node;
@@ -16,6 +16,7 @@ use holdfast_core::wire::piece_message::{MakeOutcome, PieceReply};
 use holdfast_core::wire::request::SALVAGE_READ;
 use holdfast_core::wire::round_message::RoundReply;
 
+use crate::checkers::layouts::fences::stamp_of;
 use crate::truth::n_of_any;
 
 /// A starting member waits this long for every member that gossip does not hold down, less the drift of its clock.
@@ -66,9 +67,9 @@ pub struct Conduct {
     pub was_sound: bool,
     /// The members that have answered its announcement.
     confirmers: BTreeSet<NodeId>,
-    /// The requests that have asked it as a home before it was sound, by sender and by its layout then. It may be
-    /// no home any more when it answers in a later layout.
-    asked_as_home: BTreeSet<(NodeId, OpId, LayoutStamp)>,
+    /// What the requests that it may not serve as a home have asked about, by sender and by the layout in which they
+    /// can be served. It may be no home any more when it answers in a later layout.
+    asked: BTreeMap<(NodeId, OpId, LayoutStamp), BTreeSet<(Partition, BucketId)>>,
 }
 
 impl Conduct {
@@ -85,13 +86,9 @@ impl Conduct {
         self.damaged_since_us = report.is_damaged.then(|| self.damaged_since_us.unwrap_or(now_us));
     }
 
-    /// Notes a message that reaches a process which has not been sound yet.
-    pub fn note_arrival(&mut self, node: &Node, me: NodeId, from: NodeId, envelope: &Envelope) {
-        let is_home = |partition: Partition, bucket: BucketId| {
-            envelope.header.request != SALVAGE_READ
-                && n_of_any(&node.registry(), bucket).is_some_and(|n| node.layout().is_home(me, partition, n))
-        };
-        let (op, is_home) = match &envelope.message {
+    /// Notes a message that reaches a process which may not be sound when it handles the message.
+    pub fn note_arrival(&mut self, node: &Node, from: NodeId, envelope: &Envelope) {
+        let (op, bucket, partitions) = match &envelope.message {
             Message::Announced { .. } => {
                 self.confirmers.insert(from);
                 return;
@@ -101,22 +98,31 @@ impl Conduct {
                 place,
                 to_merge: false,
                 ..
-            } => (op, is_home(place.partition, place.bucket)),
-            Message::List { op, walk, shards } => (op, shards.iter().any(|at| is_home(at.partition, walk.bucket))),
-            Message::Count { op, bucket, partitions } => (op, partitions.iter().any(|at| is_home(*at, *bucket))),
+            } => (op, place.bucket, vec![place.partition]),
+            Message::List { op, walk, shards } => (op, walk.bucket, shards.iter().map(|at| at.partition).collect()),
+            Message::Count { op, bucket, partitions } => (op, *bucket, partitions.to_vec()),
             Message::Write(write) if write.purpose == WritePurpose::Commit && write.stands_for.is_empty() => {
-                (&write.op, is_home(write.place.partition, write.place.bucket))
+                (&write.op, write.place.bucket, vec![write.place.partition])
             }
             _ => return,
         };
-        self.asked_as_home
-            .extend(is_home.then_some((from, *op, node.layout().stamp())));
+        if envelope.header.request != SALVAGE_READ {
+            let stamp = stamp_of(&envelope.header).max(node.layout().stamp());
+            let asked = self.asked.entry((from, *op, stamp)).or_default();
+            asked.extend(partitions.into_iter().map(|partition| (partition, bucket)));
+        }
     }
 
-    /// Checks a message of a process that has not been sound yet, outside a half (rule T5).
+    /// Checks a message of a process that is not sound.
     #[must_use]
-    pub fn check_sent(&self, node: &Node, to: NodeId, message: &Message) -> Option<&'static str> {
-        let was_asked = |op: &OpId| self.asked_as_home.contains(&(to, *op, node.layout().stamp()));
+    pub fn check_sent(&self, node: &Node, me: NodeId, to: NodeId, message: &Message) -> Option<&'static str> {
+        let is_home = |&(partition, bucket): &(Partition, BucketId)| {
+            n_of_any(&node.registry(), bucket).is_some_and(|n| node.layout().is_home(me, partition, n))
+        };
+        let was_asked = |op: &OpId| {
+            let asked = self.asked.get(&(to, *op, node.layout().stamp()));
+            asked.is_some_and(|asked| asked.iter().any(is_home))
+        };
         let is_unconfirmed = node.trust() == Trust::Unconfirmed;
         let (is_forbidden, what) = match message {
             Message::ReadReply { op, result: Ok(_) }
@@ -210,6 +216,20 @@ impl Conduct {
             )
         })
     }
+}
+
+/// Whether a message answers a read in half of a machine. That is all that a restarted disk may do there, and a
+/// disk that has lost data may not even do that (rule T5).
+#[must_use]
+pub fn is_read_in_half(node: &Node, message: &Message) -> bool {
+    let is_read = matches!(
+        message,
+        Message::ReadReply { .. }
+            | Message::ListReply { .. }
+            | Message::CountReply { .. }
+            | Message::ReadMultipartReply { .. }
+    );
+    is_read && node.trust() == Trust::Unconfirmed && node.half().is_some()
 }
 
 /// Checks a process that ends the refill of its rows after running for `age_us`.

@@ -11,6 +11,7 @@ use holdfast_core::layout::LayoutStamp;
 use holdfast_core::types::content::BodyForm;
 use holdfast_core::types::garbage::{GcReply, GcRequest};
 use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::storage::{Storage, WriteSeq};
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::{Envelope, Message, MessageHeader, OpId, WritePurpose};
@@ -129,6 +130,8 @@ pub struct Arrivals {
     pub messages: Vec<Message>,
     /// The indexes of the items that the disk did not allow to confirm when the request first arrived.
     pub unconfirmable: Vec<usize>,
+    /// The member's layout at the last arrival at which it trusted its disk.
+    pub sound_in: Option<LayoutStamp>,
     may_outlast_layout: bool,
     /// The expiry of its records, and the commit deadline of its chunks.
     limits: [Option<TimeLimit>; 2],
@@ -231,6 +234,7 @@ impl World {
             return;
         };
         let (own, is_needed) = (node.layout().stamp(), is_needed_for_reply(message));
+        let sound_in = (node.trust() == Trust::Sound).then_some(own);
         let expiry_ms = carries_records(message).then(|| header.content_ms + 2 * self.plan.message_life_ms);
         let unconfirmable = is_needed.then(|| self.unconfirmable_items(member, message));
         let may_outlast_layout = self.may_outlast_layout(member, message);
@@ -242,6 +246,7 @@ impl World {
             stamps: Vec::new(),
             messages: Vec::new(),
             unconfirmable: unconfirmable.unwrap_or_default(),
+            sound_in: None,
             may_outlast_layout: false,
             limits: [None; 2],
         });
@@ -251,6 +256,7 @@ impl World {
         if is_needed && !request.messages.contains(message) {
             request.messages.push(message.clone());
         }
+        request.sound_in = sound_in.or(request.sound_in);
         request.may_outlast_layout |= may_outlast_layout;
     }
 
