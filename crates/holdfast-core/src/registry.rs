@@ -203,6 +203,15 @@ impl Registry {
         !self.names.contains_key(&id) && self.settings_of(id).is_some()
     }
 
+    /// Whether the id belongs to a deleted bucket, whether or not its name was reused. An unknown bucket is not deleted.
+    #[must_use]
+    pub fn is_deleted(&self, id: BucketId) -> bool {
+        match self.bucket_by_id(id) {
+            Some(bucket) => bucket.state == BucketState::Deleted,
+            None => self.is_past(id),
+        }
+    }
+
     /// The settings of a live or deleted bucket. If a later bucket has reused the name, only the shards and the N of
     /// the deleted one are known, and its quorums are a majority of its homes.
     #[must_use]

@@ -15,7 +15,6 @@ use crate::anti_entropy::AntiEntropyStep;
 use crate::replica::parts::Parts;
 use crate::replica::rows::held::Held;
 use crate::replica::step::Step;
-use crate::types::bucket::BucketState;
 use crate::types::erasure::{PieceBody, PieceId, PieceRange};
 use crate::types::ids::{ChunkId, Partition};
 use crate::types::place::{Place, after_key};
@@ -74,11 +73,7 @@ impl AntiEntropyStep<'_> {
     }
 
     fn is_in_deleted_bucket(&self, space: Space, key: &[u8]) -> bool {
-        let registry = self.buckets().registry();
-        place_of(space, key).is_some_and(|place| match registry.bucket_by_id(place.bucket) {
-            Some(bucket) => bucket.state == BucketState::Deleted,
-            None => registry.is_past(place.bucket),
-        })
+        place_of(space, key).is_some_and(|place| self.buckets().registry().is_deleted(place.bucket))
     }
 
     /// Passes each unreadable row on to the repair for its keyspace.

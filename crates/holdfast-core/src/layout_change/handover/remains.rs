@@ -15,7 +15,6 @@ use crate::replica::parts::Parts;
 use crate::replica::rows::moved::UNREADABLE;
 use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
-use crate::types::bucket::BucketState;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
 use crate::types::storage::Space;
@@ -27,12 +26,8 @@ use crate::wire::operation::{Progress, RESEND_MS};
 /// The digest under which a damaged record is offered. `None` if it is not damaged, or if its version was removed or its
 /// bucket deleted.
 pub(super) fn digest_of_remains(step: &LayoutStep<'_>, key: &[u8]) -> Option<Digest> {
-    let (place, registry) = (place_of(key)?, step.buckets().registry());
-    let is_deleted = (registry.bucket_by_id(place.bucket)).map_or_else(
-        || registry.is_past(place.bucket),
-        |bucket| bucket.state == BucketState::Deleted,
-    );
-    if is_deleted || step.rows().read_copy(&place).is_ok() {
+    let place = place_of(key)?;
+    if step.buckets().registry().is_deleted(place.bucket) || step.rows().read_copy(&place).is_ok() {
         return None;
     }
     step.rows().digest_of_damaged_record(&place)

@@ -12,7 +12,6 @@ use crate::registry::Registry;
 use crate::replica::rows::Rows;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
-use crate::types::bucket::BucketState;
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{BucketId, Partition, SYSTEM_BUCKET};
 use crate::types::place::{Place, after_prefix, bucket_of_row};
@@ -39,11 +38,7 @@ pub fn count_orphans(registry: &Registry, storage: &dyn Storage) -> Result<BTree
         }
         true
     })?;
-    orphans.retain(|id, _| {
-        registry
-            .bucket_by_id(*id)
-            .map_or_else(|| registry.is_past(*id), |bucket| bucket.state == BucketState::Deleted)
-    });
+    orphans.retain(|id, _| registry.is_deleted(*id));
     Ok(orphans)
 }
 

@@ -2,7 +2,6 @@
 //! R5, S1, S2, F4).
 
 use holdfast_core::node::Node;
-use holdfast_core::types::bucket::BucketState;
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::place::Place;
@@ -80,12 +79,7 @@ impl World {
     /// Whether some running member knows that this bucket has been deleted.
     fn is_deleted(&self, bucket: BucketId) -> bool {
         let mut registries = (0..self.members.len()).filter_map(|member| Some(self.node_of(member)?.registry()));
-        registries.any(|registry| {
-            (registry.bucket_by_id(bucket)).map_or_else(
-                || registry.is_past(bucket),
-                |bucket| bucket.state == BucketState::Deleted,
-            )
-        })
+        registries.any(|registry| registry.is_deleted(bucket))
     }
 
     /// Checks a new report of a member that has lost pieces.
