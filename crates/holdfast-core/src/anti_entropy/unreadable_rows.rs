@@ -56,6 +56,11 @@ impl UnreadableRows {
     }
 }
 
+/// Whether an unreadable row of this keyspace lowers the budget. No other member has a copy of the node's bookkeeping.
+const fn counts_as_damage(space: Space) -> bool {
+    !matches!(space, Space::Meta | Space::Counts | Space::Dead | Space::Strays)
+}
+
 /// The place that a row belongs to. The hint of a chunk has none.
 fn place_of(space: Space, key: &[u8]) -> Option<Place> {
     let parsed = match space {
@@ -110,12 +115,29 @@ pub(crate) struct WatchedStorage<'a> {
 }
 
 impl WatchedStorage<'_> {
-    /// Skips the node's bookkeeping, of which no other member has a copy, and a disk with a damaged block, which counts as
-    /// damaged until all its rows are set aside (rule R3).
-    fn note(&self, space: Space, key: &[u8]) {
-        if matches!(space, Space::Meta | Space::Counts | Space::Dead | Space::Strays) || self.has_lasting_damage() {
-            return;
+    /// A disk with a damaged block is not watched, because it counts as damaged until all its rows are set aside (rule R3).
+    fn watches(&self, space: Space) -> bool {
+        counts_as_damage(space) && !self.has_lasting_damage()
+    }
+
+    /// The key of the row at which a scan has failed after it had visited `visited` rows from `from` on.
+    fn failed_row(&self, space: Space, from: &[u8], to: &[u8], mut visited: usize) -> Option<Vec<u8>> {
+        let mut rest = from.to_vec();
+        if visited > 0 {
+            let scanned = self.storage.scan(space, from, to, &mut |key, _| {
+                visited -= 1;
+                if visited > 0 {
+                    return Visit::Next;
+                }
+                rest = after_key(key);
+                Visit::Stop
+            });
+            scanned.ok()?;
         }
+        self.storage.damaged_row(space, &rest, to)
+    }
+
+    fn note(&self, space: Space, key: &[u8]) {
         let (mut rows, row) = (self.unreadable.rows.borrow_mut(), (space, key.to_vec()));
         if rows.len() < ROWS_MAX {
             rows.insert(row);
@@ -132,8 +154,8 @@ impl Storage for WatchedStorage<'_> {
         let row = self.storage.get(space, key);
         match row {
             Ok(_) => self.unreadable.forget(space, key),
-            Err(ReadError::Corrupt) => self.note(space, key),
-            Err(ReadError::Io | ReadError::Overloaded) => {}
+            Err(ReadError::Corrupt) if self.watches(space) => self.note(space, key),
+            Err(_) => {}
         }
         row
     }
@@ -145,28 +167,22 @@ impl Storage for WatchedStorage<'_> {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), ReadError> {
-        let (mut last, mut sought) = (Vec::new(), None);
+        // Nearly all scans succeed, so count the rows since the last seek instead of copying each key.
+        let (mut sought, mut visited) = (None::<Vec<u8>>, 0);
         let scanned = self.storage.scan(space, from, to, &mut |key, row| {
             let next = visit(key, row);
-            key.clone_into(&mut last);
-            sought = if let Visit::SeekTo(key) = &next {
-                Some(key.clone())
-            } else {
-                None
-            };
+            visited += 1;
+            if let Visit::SeekTo(target) = &next {
+                target.clone_into(sought.get_or_insert_default());
+                visited = 0;
+            }
             next
         });
-        if scanned == Err(ReadError::Corrupt) {
-            let rest = sought.unwrap_or_else(|| {
-                if last.is_empty() {
-                    from.to_vec()
-                } else {
-                    after_key(&last)
-                }
-            });
-            if let Some(key) = self.storage.damaged_row(space, &rest, to) {
-                self.note(space, &key);
-            }
+        if scanned == Err(ReadError::Corrupt)
+            && self.watches(space)
+            && let Some(key) = self.failed_row(space, sought.as_deref().unwrap_or(from), to, visited)
+        {
+            self.note(space, &key);
         }
         scanned
     }

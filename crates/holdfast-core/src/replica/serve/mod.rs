@@ -138,7 +138,8 @@ fn must_know_lock(step: &ReplicaStep<'_>) -> bool {
 }
 
 /// A repair's own read starts no further repair, or two damaged homes would keep each other busy. The damage counts all
-/// the same (rule R5), and the next comparison begins its repair.
+/// the same (rule R5), and the next comparison begins its repair. The key is noted here because a missing body or an
+/// undecodable record fails no read of the disk, so `WatchedStorage` does not see it.
 fn note_damaged_read(step: &mut ReplicaStep<'_>, place: Place, is_for_repair: bool) {
     if !is_for_repair {
         repair_own_copy(step, &place);
