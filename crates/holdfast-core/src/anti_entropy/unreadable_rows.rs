@@ -57,8 +57,12 @@ impl UnreadableRows {
 }
 
 /// Whether an unreadable row of this keyspace lowers the budget. No other member has a copy of the node's bookkeeping.
-const fn counts_as_damage(space: Space) -> bool {
-    !matches!(space, Space::Meta | Space::Counts | Space::Dead | Space::Strays)
+/// A receipt holds no user's data, and is not repaired but expires (rule C8).
+pub(super) const fn counts_as_damage(space: Space) -> bool {
+    !matches!(
+        space,
+        Space::Meta | Space::Counts | Space::Dead | Space::Strays | Space::Receipts
+    )
 }
 
 /// The place that a row belongs to. The hint of a chunk has none.
@@ -101,7 +105,6 @@ impl AntiEntropyStep<'_> {
                 (Space::Versions, Some(place)) => self.rows_mut().rebuild_index(Held::AsHome, &place),
                 (Space::HintVersions, Some(place)) => self.rows_mut().rebuild_index(Held::AsStandIn, &place),
                 (Space::Registers | Space::Proposals, Some(place)) => self.acceptor_mut().repair_if_damaged(&place),
-                // A receipt is not repaired, but expires (rule C8).
                 _ => {}
             }
         }

@@ -80,8 +80,11 @@ pub struct Findings {
 }
 
 impl Findings {
+    /// Rule R5 leaves out receipts, which hold no user's data and expire.
     pub fn note_failed_read(&self, item: Item) {
-        self.met.borrow_mut().push(item);
+        if !matches!(item, Item::Row(Space::Receipts, _)) {
+            self.met.borrow_mut().push(item);
+        }
     }
 
     pub fn note_restart(&mut self) {

@@ -1,5 +1,6 @@
 //! Damage counts whichever read has met it, and stops counting when it is gone (rule R5).
 
+use bytes::Bytes;
 use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Get, Request, WantedBodies};
@@ -64,4 +65,25 @@ fn damage_that_only_a_listing_meets_counts_until_it_is_repaired() {
     assert!(is_damaged(&cluster, a));
     cluster.loses = |_, _, _| false;
     assert!(heals(&mut cluster, a, c));
+}
+
+fn add_damaged_row(cluster: &mut SmallCluster, at: usize, space: Space, row: &[u8]) {
+    let mut batch = Batch::default();
+    batch.put(space, row.to_vec(), Bytes::new());
+    let store = &mut cluster.nodes[at].1;
+    store.write(batch);
+    assert!(store.corrupt(space, row));
+}
+
+/// The expiry met the receipt, and the member counted as damaged until the next expiry, 15 minutes later.
+#[test]
+fn a_damaged_receipt_does_not_count() {
+    let (mut cluster, [a, ..]) = with_value();
+    let receipt = [place("k").row_key(), vec![7; 16]].concat();
+    add_damaged_row(&mut cluster, a, Space::Receipts, &receipt);
+    let has_receipt = |cluster: &SmallCluster| cluster.nodes[a].1.get(Space::Receipts, &receipt) != Ok(None);
+    cluster.pass_ms(16 * 60_000);
+    assert!(has_receipt(&cluster) && !is_damaged(&cluster, a));
+    cluster.pass_ms(15 * 60_000);
+    assert!(!has_receipt(&cluster));
 }
