@@ -203,7 +203,7 @@ impl Registry {
         !self.names.contains_key(&id) && self.settings_of(id).is_some()
     }
 
-    /// Whether the id belongs to a deleted bucket, whether or not its name was reused. An unknown bucket is not deleted.
+    /// Whether the id belongs to a deleted bucket, even if its name was reused. An unknown bucket is not deleted.
     #[must_use]
     pub fn is_deleted(&self, id: BucketId) -> bool {
         match self.bucket_by_id(id) {

@@ -41,9 +41,10 @@ pub(crate) struct KnownDamage {
     unreadable_count: u64,
     /// The last key whose repair was retried, so that keys which cannot be repaired do not starve the others.
     last_retried: Option<Place>,
-    /// More damaged keys or pieces were found than can be remembered, so a scrub must find the rest again.
+    /// More damaged keys or pieces were found than can be remembered, or an I/O error has hidden rows from the scrub
+    /// that looks for them. So another scrub must find the rest.
     has_overflowed: bool,
-    /// Damage was forgotten, and the scrubs that would find it again have not ended.
+    /// Damage was forgotten, and the scrub that would find it again has not ended.
     is_unverified: bool,
     early_scrub: EarlyScrub,
     /// Whether the row [`DAMAGED_KEY`] exists, which marks this disk as damaged across restarts.
@@ -153,7 +154,6 @@ impl AntiEntropyStep<'_> {
             || self.chunks().pieces().has_damage()
             || self.acceptor().has_known_damage()
             || self.anti_entropy.has_unreadable_chunks(self.layout());
-        let is_scrubbing_registers = self.acceptor().is_scrubbing();
         let damage = &mut self.anti_entropy.damage;
         damage.is_lasting = is_lasting;
         damage.unreadable_count = if is_found { self.unreadable.count() } else { 0 };
@@ -161,7 +161,7 @@ impl AntiEntropyStep<'_> {
         if !is_found && core::mem::take(&mut damage.has_overflowed) {
             (damage.is_unverified, damage.early_scrub) = (true, EarlyScrub::Due);
         }
-        damage.is_unverified &= damage.early_scrub != EarlyScrub::None || is_scrubbing_registers;
+        damage.is_unverified &= damage.early_scrub != EarlyScrub::None;
         let is_damaged = is_found || damage.is_unverified;
         if core::mem::replace(&mut damage.is_marked, is_damaged) != is_damaged {
             let mut batch = Batch::default();

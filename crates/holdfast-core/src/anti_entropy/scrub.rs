@@ -7,6 +7,9 @@
 //! by `chunk_repair.rs`. A fingerprint in memory that does not match the rows on disk is replaced
 //! and counted, because it is a bug in this program.
 //!
+//! The checks of records skip damaged ranges and hints. So a scrub that must find forgotten damage again first reads
+//! every row of every keyspace whose damage counts, and `unreadable_rows.rs` notes the reads that fail.
+//!
 //! The disk checks the chunks itself, in the order in which it holds them, and names suspects. The scrub reads each
 //! suspect as any other piece, and only that read counts as evidence of damage.
 //!
@@ -20,16 +23,18 @@ use bytes::Bytes;
 use crate::anti_entropy::chunk_repair::{ChunkRepairOp, has_other_home};
 use crate::anti_entropy::read_repair::REPAIRS_MAX;
 use crate::anti_entropy::scrub_memory::ScrubMemory;
+use crate::anti_entropy::unreadable_rows::counts_as_damage;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::fingerprints::{COMPARED_SPACES, end_of_scan, load_whole};
 use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::load_for_closed_uploads;
 use crate::replica::rows::versions::rebuild::load_for_scrub;
+use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Piece, PieceRange, WHOLE_CHUNK};
-use crate::types::fingerprint::KeyRange;
+use crate::types::fingerprint::{KeyRange, SEGMENT_ROWS};
 use crate::types::ids::{NodeId, Tick};
 use crate::types::place::Place;
 use crate::types::repair::RepairStage;
@@ -66,6 +71,8 @@ const READ_WAIT_MS: u64 = 30_000;
 enum Stage {
     /// Computing the fingerprints of a keyspace, after the node's start.
     Fingerprints(usize),
+    /// Reading every row of a keyspace from this key on, to find forgotten damage again (rule R5).
+    EveryRow(Space, Vec<u8>),
     /// Reading the rows of a keyspace, after the segment that begins with this key.
     Rows(usize, Option<Vec<u8>>),
     /// The scrub reads the pieces that the store suspects of damage. Then it requests this next batch, or ends.
@@ -75,6 +82,21 @@ enum Stage {
 }
 
 impl Stage {
+    /// Begins a scrub of the whole disk.
+    fn first(step: &mut AntiEntropyStep<'_>) -> Self {
+        step.whole_scrub_begun();
+        if step.anti_entropy.damage.awaits_scrub() {
+            Self::every_row_after(None)
+        } else {
+            Self::Rows(0, None)
+        }
+    }
+
+    fn every_row_after(last: Option<Space>) -> Self {
+        let next = (Space::ALL.into_iter()).find(|space| Some(*space) > last && counts_as_damage(*space));
+        next.map_or(Self::Rows(0, None), |space| Self::EveryRow(space, Vec::new()))
+    }
+
     fn chunks(step: &AntiEntropyStep<'_>, from: Option<ScrubPosition>, is_first: bool) -> Self {
         Self::Chunks(from.map(|from| ScrubRequest {
             from,
@@ -98,6 +120,7 @@ pub(crate) struct ScrubOp {
 }
 
 /// What a scrub has found in one segment of rows.
+#[derive(Default)]
 pub(crate) struct SegmentFindings {
     records: u64,
     bytes: u64,
@@ -129,10 +152,7 @@ impl ScrubOp {
         let stage = match begun {
             _ if !is_known => Stage::Fingerprints(0),
             Some(begun) => Stage::chunks(step, Some(begun.next), true),
-            None => {
-                step.whole_scrub_begun();
-                Stage::Rows(0, None)
-            }
+            None => Stage::first(step),
         };
         let op = Self {
             id: step.new_op(),
@@ -147,17 +167,18 @@ impl ScrubOp {
 
     fn work(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         // Restart the scrub from the first row, because a repair on demand needs everything read after its start.
-        if matches!(self.stage, Stage::Rows(..) | Stage::Chunks(_)) && step.anti_entropy.repair.take_wanted_scrub() {
+        let may_restart = !matches!(self.stage, Stage::Fingerprints(_) | Stage::AwaitingDisk);
+        if may_restart && step.anti_entropy.repair.take_wanted_scrub() {
             step.anti_entropy.scrub.begin();
             step.chunks_mut().doubt_sums();
-            step.whole_scrub_begun();
             self.is_on_demand = true;
-            self.stage = Stage::Rows(0, None);
+            self.stage = Stage::first(step);
             self.suspects.clear();
             return Progress::Until(step.now().mono_us);
         }
         match self.stage.clone() {
             Stage::Fingerprints(at) => self.read_fingerprints(step, at),
+            Stage::EveryRow(space, from) => self.read_every_row(step, space, &from),
             Stage::Rows(at, after) => self.check_rows(step, at, after),
             Stage::Chunks(next) => self.check_chunks(step, next),
             Stage::AwaitingDisk => Progress::Until(step.now().after_ms(READ_WAIT_MS)),
@@ -172,6 +193,26 @@ impl ScrubOp {
             self.stage = Stage::Fingerprints(at + 1);
         }
         Progress::Until(step.now().after_ms(FIRST_PAUSE_MS))
+    }
+
+    fn read_every_row(&mut self, step: &mut AntiEntropyStep<'_>, space: Space, from: &[u8]) -> Progress {
+        let mut read = SegmentFindings::default();
+        self.stage = Stage::every_row_after(Some(space));
+        let scanned = scan_skipping_corruption(step.io().storage(), space, from, &END, &mut |key, row| {
+            if read.records == SEGMENT_ROWS as u64 {
+                self.stage = Stage::EveryRow(space, key.to_vec());
+                return false;
+            }
+            read.records += 1;
+            if let ScannedRow::Sound(row) = row {
+                read.bytes += row.len() as u64;
+            }
+            true
+        });
+        if scanned.is_err() {
+            step.anti_entropy.damage.note_overflow();
+        }
+        Progress::Until(step.now().after_ms(read.pause_ms()))
     }
 
     fn check_rows(&mut self, step: &mut AntiEntropyStep<'_>, at: usize, after: Option<Vec<u8>>) -> Progress {
@@ -344,12 +385,7 @@ fn load_for_bodies(segment: &KeyRange) -> Load {
 /// Reads the bodies of all records in a segment. Begins to repair a key whose record or bodies are
 /// damaged.
 pub(crate) fn check_bodies(step: &mut AntiEntropyStep<'_>, segment: &KeyRange) -> SegmentFindings {
-    let mut found = SegmentFindings {
-        records: 0,
-        bytes: 0,
-        damaged: 0,
-    };
-
+    let mut found = SegmentFindings::default();
     // This scan misses the rows behind a damaged one. Comparisons fetch those from other homes.
     for key in step.rows().keys_in(segment) {
         let Some((place, _)) = Place::parse(&key) else { continue };
@@ -400,6 +436,7 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
         let load = match &self.stage {
             _ if !matches!(event, OperationEvent::Start | OperationEvent::Timer) => None,
             Stage::Fingerprints(at) => space(at).map(|space| step.fingerprints().load_for_next_segments(space)),
+            Stage::EveryRow(space, from) => Some(Load::range(*space, from, &END, SEGMENT_ROWS)),
             Stage::Rows(at, after) => space(at).and_then(|space| {
                 let segment = step.fingerprints().segment_after(space, after.as_deref())?;
                 Some(match space {

@@ -3,7 +3,7 @@
 //! Many readers skip such a row, or only refuse their request. So the node reaches its disk through [`WatchedStorage`],
 //! and each comparison passes the noted rows on to the repair for their keyspace.
 //!
-//! **Invariant**: a row stays noted only until it is written, removed or read successfully.
+//! **Invariant**: a row stays noted only until it is written, removed or read successfully, or nothing needs it.
 
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
@@ -85,11 +85,21 @@ impl AntiEntropyStep<'_> {
         place_of(space, key).is_some_and(|place| self.buckets().registry().is_deleted(place.bucket))
     }
 
+    /// Whether a row is a body without which its key reads completely. A salvage can leave one that no record names,
+    /// and no repair would ever write it.
+    fn is_unneeded_body(&self, space: Space, key: &[u8]) -> bool {
+        match (space, place_of(space, key)) {
+            (Space::Bodies, Some(place)) => self.rows().read_whole(&place).is_ok(),
+            (Space::HintBodies, Some(place)) => self.hints().read_whole_hint(&place).is_ok(),
+            _ => false,
+        }
+    }
+
     /// Passes each unreadable row on to the repair for its keyspace.
     pub(super) fn assign_unreadable_rows(&mut self) {
         let rows = self.unreadable.rows.borrow().clone();
         for (space, key) in rows {
-            if self.is_in_deleted_bucket(space, &key) {
+            if self.is_in_deleted_bucket(space, &key) || self.is_unneeded_body(space, &key) {
                 self.unreadable.forget(space, &key);
                 continue;
             }
@@ -118,7 +128,7 @@ pub(crate) struct WatchedStorage<'a> {
 }
 
 impl WatchedStorage<'_> {
-    /// A disk with a damaged block is not watched, because it counts as damaged until all its rows are set aside (rule R3).
+    /// A disk with a damaged block is not watched, because it counts as damaged until its rows are set aside (rule R3).
     fn watches(&self, space: Space) -> bool {
         counts_as_damage(space) && !self.has_lasting_damage()
     }

@@ -23,6 +23,8 @@ impl Node {
     /// # Errors
     /// When the disk's identity cannot be read. The node must not start on such a disk.
     pub fn start(mut config: NodeConfig, storage: &mut dyn Storage) -> Result<(Self, WriteSeq), ReadError> {
+        let unreadable = UnreadableRows::default();
+        let storage = &mut unreadable.watch(storage);
         if let Some(stored) = stored_layout(storage)?.filter(|stored| stored.stamp() > config.layout.stamp()) {
             config.layout = stored;
         }
@@ -45,7 +47,7 @@ impl Node {
                 anti_entropy,
                 coordinators: Coordinators::default(),
                 layout_work: LayoutWork::default(),
-                unreadable: UnreadableRows::default(),
+                unreadable,
                 other_stamps: OtherStamps::default(),
                 operations: Operations::default(),
             },

@@ -324,11 +324,6 @@ impl Acceptor<'_> {
         (self.state.scrub, self.state.scrubbed) = (Some((self.now().mono_us, Vec::new())), 0);
     }
 
-    /// Whether the scrub of acceptor states is due or under way.
-    pub(crate) fn is_scrubbing(&self) -> bool {
-        (self.state.scrub.as_ref()).is_some_and(|(due_us, from)| *due_us <= self.now().mono_us || !from.is_empty())
-    }
-
     /// Reads the next acceptor states, and has damaged ones replaced.
     pub(crate) fn scrub_if_due(&mut self) {
         let now = self.now();

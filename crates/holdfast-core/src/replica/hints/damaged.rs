@@ -106,7 +106,7 @@ impl Hints<'_> {
     }
 
     /// Fails if the hint, or one of its bodies, cannot be read. A hint that is gone is no failure.
-    fn read_whole_hint(&self, place: &Place) -> Result<(), ReadError> {
+    pub(crate) fn read_whole_hint(&self, place: &Place) -> Result<(), ReadError> {
         let hint = self.read(place)?.unwrap_or_default();
         self.read_held_bodies(place, &Role::StandIn(hint.owed), &hint.record, WantedBodies::All)?;
         Ok(())

@@ -140,3 +140,35 @@ fn a_damaged_hint_counts_until_it_is_gone() {
         assert!(!is_damaged(&cluster), "{space:?}");
     }
 }
+
+/// The start counted the hints and met the damaged one, but did not report it until a repair had read it again.
+#[test]
+fn a_damaged_hint_that_a_start_meets_counts() {
+    let (mut cluster, _) = with_hints();
+    let holder = rot_first(&mut cluster, Space::Hints);
+    cluster.loses = |_, _, _| true;
+    cluster.restart(holder);
+    cluster.pass_ms(1_000);
+    assert!(cluster.nodes[holder].0.disk_health().damage.is_damaged);
+}
+
+/// The scrub after the restart read no hints, so its end cleared damage that was still there (rule R5).
+#[test]
+fn the_damaged_body_of_a_hint_counts_across_a_restart() {
+    let (mut cluster, away) = with_hints();
+    let holder = rot_first(&mut cluster, Space::HintBodies);
+    let is_damaged = |cluster: &SmallCluster| cluster.nodes[holder].0.disk_health().damage.is_damaged;
+    cluster.loses = |_, _, message| matches!(message, Message::Read { to_merge: true, .. });
+    come_back(&mut cluster, away);
+    cluster.pass_ms(10_000);
+    assert!(is_damaged(&cluster));
+
+    // The home is away again, so no handoff reads the body.
+    cut_off(&mut cluster, away);
+    cluster.restart_alone(holder);
+    (0..5)
+        .filter(|other| ![away, holder].contains(other))
+        .for_each(|other| cluster.join(holder, other));
+    cluster.pass_ms(10_000);
+    assert!(is_damaged(&cluster));
+}

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::{Get, Request, WantedBodies};
+use holdfast_core::wire::request::{Get, Put, Request, WantedBodies};
 
-use crate::one_key::{damage, four_nodes_with_bucket, must_put, place, read, value};
+use crate::one_key::{damage, four_nodes_with_bucket, must_put, place, read, stored, value};
 use crate::outdated_homes::list;
 use crate::small_cluster::{SmallCluster, key, settings};
 
@@ -67,12 +67,63 @@ fn damage_that_only_a_listing_meets_counts_until_it_is_repaired() {
     assert!(heals(&mut cluster, a, c));
 }
 
+/// The scrub after the restart skipped the range behind the damaged record, and still counted as whole. So the member
+/// reported no damage once a comparison had repaired that record.
+#[test]
+fn a_damaged_body_behind_a_damaged_record_counts_across_a_restart() {
+    let (mut cluster, [a, _, c, _]) = with_value();
+    let earlier = Put {
+        key: key("j"),
+        ..value("earlier")
+    };
+    must_put(&mut cluster, 2, a, earlier);
+    cluster.pass_ms(1_000);
+    damage(&mut cluster, a, Space::Bodies, &place("k"));
+    cluster.loses = |_, _, message| matches!(message, Message::Read { to_merge: true, .. });
+    assert_eq!(read(&mut cluster, a, 2), ["kept"]);
+    cluster.pass_ms(1_000);
+    assert!(is_damaged(&cluster, a));
+
+    damage(&mut cluster, a, Space::Rows, &place("j"));
+    cluster.loses_comparisons = true;
+    cluster.restart(a);
+    cluster.pass_ms(10_000);
+    cluster.loses_comparisons = false;
+    cluster.loses = |_, _, message| matches!(message, Message::Read { place, to_merge: true, .. } if place.key == "k");
+    for _ in 0..2 {
+        cluster.restart(c);
+        cluster.pass_ms(10_000);
+    }
+    assert!(stored(&cluster, a, "j").is_some(), "the record is repaired");
+    assert!(is_damaged(&cluster, a));
+    cluster.loses = |_, _, _| false;
+    assert!(heals(&mut cluster, a, c));
+}
+
 fn add_damaged_row(cluster: &mut SmallCluster, at: usize, space: Space, row: &[u8]) {
     let mut batch = Batch::default();
     batch.put(space, row.to_vec(), Bytes::new());
     let store = &mut cluster.nodes[at].1;
     store.write(batch);
     assert!(store.corrupt(space, row));
+}
+
+/// A salvage can leave a body without its record. No repair would ever write that row again.
+#[test]
+fn a_damaged_body_that_no_record_names_does_not_count_for_ever() {
+    for space in [Space::Bodies, Space::HintBodies] {
+        let (mut cluster, [a, _, c, _]) = with_value();
+        damage(&mut cluster, a, Space::Bodies, &place("k"));
+        cluster.loses = |_, _, message| matches!(message, Message::Read { to_merge: true, .. });
+        assert_eq!(read(&mut cluster, a, 2), ["kept"]);
+        cluster.pass_ms(1_000);
+        let orphan = [place("l").row_key(), vec![7; 24]].concat();
+        add_damaged_row(&mut cluster, a, space, &orphan);
+        cluster.restart(a);
+        cluster.pass_ms(10_000);
+        cluster.loses = |_, _, _| false;
+        assert!(heals(&mut cluster, a, c), "{space:?}");
+    }
 }
 
 /// The expiry met the receipt, and the member counted as damaged until the next expiry, 15 minutes later.
