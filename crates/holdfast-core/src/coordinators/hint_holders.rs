@@ -69,13 +69,17 @@ fn likely_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSettings, parti
     let w = usize::from(layout.settled_settings(*settings).w);
     let has_returned = |node: &NodeId| step.membership().has_just_returned(step.now(), *node);
     let others = || (layout.preference_list(partition)).filter(|node| !layout.is_home(*node, partition, n));
-    let mut stand_ins = up_to_steady(step, others(), w, 2 * w.max(2));
+    // If no home answers, the node that took the put coordinates it. With W=1 it may have the only copy.
+    if w == 1 {
+        return others().collect();
+    }
+    let mut stand_ins = up_to_steady(step, others(), w);
     // A write prefers another member of the absent home's host or zone, wherever that is in the list (rules K6, Z2).
     let returned_homes = layout.homes(partition, n).filter(has_returned);
     for (home, place_of) in returned_homes.flat_map(|home| [host_of, zone_of].map(|place_of| (home, place_of))) {
         let Some(place) = place_of(layout, home) else { continue };
         let neighbours = others().filter(|node| place_of(layout, *node) == Some(place));
-        let mut neighbours = up_to_steady(step, neighbours, 1, 2);
+        let mut neighbours = up_to_steady(step, neighbours, 1);
         neighbours.retain(|node| !stand_ins.contains(node));
         stand_ins.extend(neighbours);
     }
@@ -85,16 +89,11 @@ fn likely_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSettings, parti
 /// Picks stand-in candidates in order until `wanted` of them are steady: they answer, and have not just returned. A
 /// write may have chosen or skipped each unsteady one. After this node's start all members count as just returned, so
 /// unsteady ones are limited, or each read would query the whole cluster.
-fn up_to_steady(
-    step: &CoordinatorStep<'_>,
-    candidates: impl Iterator<Item = NodeId>,
-    wanted: usize,
-    returned_max: usize,
-) -> Vec<NodeId> {
+fn up_to_steady(step: &CoordinatorStep<'_>, candidates: impl Iterator<Item = NodeId>, wanted: usize) -> Vec<NodeId> {
     let (mut chosen, mut steady_count, mut returned_count) = (Vec::new(), 0, 0);
     for node in candidates {
         let is_steady = is_answering(step, node) && !step.membership().has_just_returned(step.now(), node);
-        if is_steady || returned_count < returned_max {
+        if is_steady || returned_count < 2 * wanted {
             chosen.push(node);
             steady_count += usize::from(is_steady);
             returned_count += usize::from(is_answering(step, node) && !is_steady);

@@ -29,6 +29,34 @@ fn a_read_asks_beyond_the_stand_ins_that_have_returned_with_the_homes() {
     }
 }
 
+/// With W=1 only the node that took the put had it, and a read asked only the first members of the preference list.
+#[test]
+fn a_read_asks_every_member_if_one_copy_acknowledges_a_write() {
+    let settings = BucketSettings {
+        n: 1,
+        r: 1,
+        ..settings(1)
+    };
+    for read in [get(settings), list(settings)] {
+        let mut cluster = SmallCluster::new(7);
+        let roles = settled_roles(&mut cluster);
+        let (home, reader, writer) = (roles[0], roles[5], roles[6]);
+        cluster.isolate(home);
+        must_put(
+            &mut cluster,
+            1,
+            writer,
+            Put {
+                settings,
+                ..sloppy_value("new", 1)
+            },
+        );
+        cluster.join(reader, home);
+        assert_eq!(cluster.nodes[reader].0.hint_holders(place("k").partition), []);
+        assert_eq!(shown(cluster.ask(reader, read)), "new");
+    }
+}
+
 /// A home returned while a get waited for its own disk. The get counted that home, and asked no stand-in.
 #[test]
 fn a_get_asks_the_stand_ins_of_a_home_that_returns_during_it() {
