@@ -51,6 +51,8 @@ pub(crate) struct LayoutState {
     restarts: u64,
     /// Set when the handover skips a damaged copy of a chunk, and cleared when a repair restarts the handover.
     has_skipped: bool,
+    /// Whether a table had a damaged block when the handover of rows ended.
+    was_table_damaged: bool,
     /// Whether this node has read all that the present layout leaves only on its disk (rule U2).
     has_read_own_copies: bool,
     /// When the throttle for moves admits the next incoming chunk, in monotonic microseconds.
@@ -88,6 +90,7 @@ impl LayoutState {
             have_homes_changed: !is_done,
             restarts: 0,
             has_skipped: false,
+            was_table_damaged: false,
             has_read_own_copies: false,
             next_turn_us: 0,
         })
@@ -151,6 +154,14 @@ impl Layouts<'_> {
     /// the list of strays may miss those, so a refill must wait for their handover (rule E8).
     pub(crate) fn may_hold_unconverted(&self) -> bool {
         self.layout().has_conversion_step() && self.state.handover != HandoverStage::Done
+    }
+
+    /// Whether the handover may have left rows of which this node is no home. A damaged block hides the rest of its
+    /// partition from scans, but reads by key still find those rows until all rows are set aside (rule R3).
+    pub(crate) fn may_have_missed_rows(&self) -> bool {
+        self.state.was_table_damaged
+            && self.disk.has_lasting_damage()
+            && self.layout().serving().any(|member| member.id != self.me())
     }
 
     /// How often this process has restarted its handover, mostly for a row of which it is no home.
@@ -230,12 +241,15 @@ impl Layouts<'_> {
     }
 
     pub(crate) fn set_handover(&mut self, stage: HandoverStage) {
+        if self.state.handover <= HandoverStage::Rows {
+            self.state.was_table_damaged = self.disk.has_lasting_damage();
+        }
         self.state.handover = stage;
         if stage == HandoverStage::Done {
             self.state.have_homes_changed = false;
-            // Do not persist the end of a handover that skipped a damaged copy. After a crash the node cannot tell whether
-            // that copy was repaired, so it must repeat the handover.
-            if !self.owes_skipped_copy() {
+            // Do not persist the end of a handover that skipped a damaged copy or hidden rows. A restart forgets both,
+            // so the node must then repeat the handover.
+            if !self.owes_skipped_copy() && !self.may_have_missed_rows() {
                 self.write_meta(HANDED_OVER_KEY, &self.layout().stamp());
             }
         }

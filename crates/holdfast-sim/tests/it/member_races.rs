@@ -7,7 +7,7 @@ use holdfast_core::node::Input;
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::member::facts::Trust;
-use holdfast_core::types::place::Place;
+use holdfast_core::types::place::{Place, after_key};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::effect::ClientToken;
@@ -158,6 +158,56 @@ fn a_former_home_brings_nothing_back() {
         assert_eq!(members(cluster, 0), [0, 1, 3]);
         is_gone
     });
+}
+
+/// A damaged block hid an intact row from the handover of a former home, which then opened the gate. The tombstone was
+/// collected, and the object returned when that member became a home again.
+#[test]
+fn a_row_behind_a_damaged_block_brings_nothing_back() {
+    for is_restarted in [false, true] {
+        let (mut cluster, ()) = with_a_spare(None);
+        let (name, former) = key_that_moves_to_the_spare(&cluster);
+        let place = Place::of(&BUCKET, &name, PARTITION_BITS);
+        write(&mut cluster, 0, object(&name));
+        // Without comparisons the damaged member never sets its rows aside (rule R3).
+        cluster.loses_comparisons = true;
+        let start = place.partition.0.to_be_bytes().to_vec();
+        let block = start.clone()..after_key(&start);
+        cluster.nodes[former].1.corrupt_block(Space::Rows, block);
+        cluster.change(0, edits(&[Add(node_at(3))])).expect("chosen");
+        cluster.pass_ms(MINUTE_MS);
+        assert_eq!(members(&cluster, former), [0, 1, 2, 3]);
+        assert!(stored_at(&cluster, former, &place).is_some());
+        if is_restarted {
+            cluster.restart(former);
+        }
+
+        let deletion = Put {
+            value: PutValue::Deletion,
+            ..object(&name)
+        };
+        write(&mut cluster, 3, deletion);
+        cluster.pass_ms(30 * MINUTE_MS);
+        cluster.change(0, edits(&[Drain(node_at(3))])).expect("chosen");
+        cluster.pass_ms(MINUTE_MS);
+        assert!(cluster.put_aside.is_empty());
+        assert!(!exists(&mut cluster, former, &name));
+    }
+}
+
+/// A key of which the spare 3 becomes a home when it is added, and the founder whose place it takes.
+fn key_that_moves_to_the_spare(cluster: &SmallCluster) -> (String, usize) {
+    let quorums = [(BUCKET.n, BUCKET.w)].into();
+    let grown = cluster.nodes[0]
+        .0
+        .layout()
+        .changed(&edits(&[Add(node_at(3))]), &quorums);
+    let grown = grown.expect("valid");
+    let moved = (0..100).map(|number| format!("k{number}")).find_map(|name| {
+        let homes = grown.new_homes(Place::of(&BUCKET, &name, PARTITION_BITS).partition, BUCKET.n);
+        Some((name, (0..3).find(|at| !homes.contains(&node_at(*at)))?))
+    });
+    moved.expect("the spare becomes a home")
 }
 
 /// The fifth home is filled, but then the operator asks for four copies only. It keeps its row for as

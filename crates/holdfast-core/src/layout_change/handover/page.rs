@@ -84,7 +84,7 @@ impl HandoverOp {
     fn read_rows(&mut self, step: &mut LayoutStep<'_>, space: Space, from: &[u8]) {
         let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
         let is_wanted = wanted_rows(step.buckets().homes(), step.me(), is_hint);
-        // Ignores rows that damage hides from the scan: they can neither be handed over nor resurrect deleted data.
+        // Rows that damage hides from the scan stay, and keep the gate shut (`Layouts::may_have_missed_rows`).
         let Ok(page) = step.rows().page_of_rows(space, from, HiddenRows::Skip, is_wanted) else {
             self.walk.left += 1;
             return;

@@ -52,7 +52,9 @@ pub(super) fn testify(step: &ReplicaStep<'_>, reader: NodeId, place: Option<&Pla
 /// Whether this member may have rows of which it is no home (rule L5). A joint layout drops no rows, even if its
 /// handover has gone on to the chunks.
 pub(super) fn may_hold_former_rows(step: &ReplicaStep<'_>) -> bool {
-    step.layout().is_joint() || step.layouts().handover() <= HandoverStage::Rows
+    step.layout().is_joint()
+        || step.layouts().handover() <= HandoverStage::Rows
+        || step.layouts().may_have_missed_rows()
 }
 
 fn may_be_former_home(step: &ReplicaStep<'_>, place: &Place) -> bool {

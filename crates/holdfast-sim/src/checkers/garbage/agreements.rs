@@ -143,8 +143,9 @@ impl World {
     /// The rows of a former home could bring back what is deleted, and in a joint layout any member may become one (rule L5).
     fn check_gate_shut(&self, monitor: &mut Monitor, member: usize, held: &HintsHeld) {
         let Some(node) = self.node_of(member) else { return };
-        // The end of the handover has been checked for such rows.
-        if !node.layout().is_joint() && node.move_progress().0 == HandoverStage::Done {
+        // The end of the handover has been checked for such rows, except those that a damaged block hides.
+        let has_handed_over = !node.layout().is_joint() && node.move_progress().0 == HandoverStage::Done;
+        if has_handed_over && !self.members[member].disk.store.has_damaged_table {
             return;
         }
         let open = BTreeSet::from_iter(
@@ -154,7 +155,10 @@ impl World {
                 .map(|(at, ..)| *at),
         );
         let is_wrong = !open.is_empty()
-            && (node.layout().is_joint() || self.former_row(member, |at| open.contains(&at)).is_some());
+            && (node.layout().is_joint()
+                || self
+                    .former_rows(member)
+                    .any(|(_, place)| open.contains(&place.partition)));
         let found = is_wrong
             .then(|| format!("n{member} opens the gate in a joint layout, or beside rows of which it is no home"));
         monitor.report(self.now_us, Promise::GateHeld, found);

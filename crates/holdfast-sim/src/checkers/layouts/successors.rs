@@ -375,31 +375,42 @@ impl World {
         Some(format!("{what} before the handover of {node} has ended"))
     }
 
-    /// A row of a live bucket in one of these partitions, of which a member is no home.
-    pub(crate) fn former_row(&self, member: usize, is_asked: impl Fn(Partition) -> bool) -> Option<(Space, Place)> {
-        let (of, layout) = (&self.members[member], self.node_of(member)?.layout());
+    /// The first row of each partition and live bucket of which a member is no home.
+    pub(crate) fn former_rows(&self, member: usize) -> impl Iterator<Item = (Space, Place)> {
+        let of = &self.members[member];
         let mut last = None;
         let rows = [Space::Rows, Space::Uploads, Space::Parts].into_iter();
-        let mut rows = rows.flat_map(|space| of.disk.store.rows(space).map(move |(key, _)| (space, key)));
-        rows.find_map(|(space, key)| {
-            let (partition, bucket) =
-                shard_of(key).filter(|shard| last.replace(*shard) != Some(*shard) && is_asked(shard.0))?;
+        let rows = rows.flat_map(|space| of.disk.store.rows(space).map(move |(key, _)| (space, key)));
+        rows.filter_map(move |(space, key)| {
+            let (partition, bucket) = shard_of(key).filter(|shard| last.replace(*shard) != Some(*shard))?;
+            let layout = self.node_of(member)?.layout();
             let is_home = layout.is_home(of.id, partition, self.live_bucket(member, bucket)?.copies());
             let (place, _) = Place::parse(key).filter(|(place, _)| !is_home && !of.disk.has_rotted(place))?;
             Some((space, place))
         })
     }
 
-    /// Checks a member that has just ended its handover.
+    /// Checks a member that has just ended its handover. A damaged block hides the rest of its partition from scans, so
+    /// `GateHeld` judges the rows that stay there (rule L5).
     pub(crate) fn check_no_former_rows(&self, monitor: &mut Monitor, member: usize) {
-        if self.node_of(member).is_some_and(|node| !node.layout().is_joint()) {
-            let found = (self.former_row(member, |_| true)).map(|(space, place)| {
-                format!(
-                    "n{member} ends its handover, but keeps a row of {space:?} of {:?}",
-                    place.key
-                )
-            });
-            monitor.report(self.now_us, Promise::HandedOver, found);
+        if self.node_of(member).is_none_or(|node| node.layout().is_joint()) {
+            return;
         }
+        let store = &self.members[member].disk.store;
+        let is_hidden = |(space, place): &(Space, Place)| {
+            let partition = place.partition.0.to_be_bytes();
+            store.damaged_block_in(*space, &partition, &place.row_key()).is_some()
+        };
+        let (hidden, visible): (Vec<_>, Vec<_>) = self.former_rows(member).partition(is_hidden);
+        if visible.is_empty() && !hidden.is_empty() {
+            return monitor.decline(Promise::HandedOver, "a damaged block hides the rows that are left");
+        }
+        let found = visible.first().map(|(space, place)| {
+            format!(
+                "n{member} ends its handover, but keeps a row of {space:?} of {:?}",
+                place.key
+            )
+        });
+        monitor.report(self.now_us, Promise::HandedOver, found);
     }
 }
