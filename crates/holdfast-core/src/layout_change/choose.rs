@@ -29,8 +29,8 @@ const CHOOSE_US: u64 = 15_000_000;
 const FINISH_AFTER_US: u64 = 3_000_000;
 /// How long a vote that adds a spare waits for it to start, in microseconds. Its start-up wait is shorter (rule S1).
 const STARTING_WAIT_US: u64 = 7_000_000;
-/// The interval for polling whether a spare that is to be added has finished starting, in milliseconds.
-const STARTING_LOOK_MS: u64 = 50;
+/// The interval for polling whether a vote that waits for a spare or for another vote may begin, in milliseconds.
+const POLL_MS: u64 = 50;
 /// The longest random backoff after a proposal has met a higher ballot, in microseconds.
 const BACKOFF_US_MAX: u32 = 500_000;
 
@@ -113,9 +113,23 @@ impl ChooseOp {
         spares.any(|spare| self.own.is_serving(spare) && is_starting(spare))
     }
 
+    fn is_own(&self, layout: &Arc<Layout>) -> bool {
+        Arc::ptr_eq(layout, &self.own)
+    }
+
+    /// Whether this vote may begin ballots. A node runs one vote at a time, or its ballots would outbid each other.
+    /// The newest proposal goes next, because it has the most time left.
+    fn takes_turn(&self, step: &mut LayoutStep<'_>) -> bool {
+        if step.work.voting_on.is_none() {
+            step.work.voting_on = step.work.proposals.last().cloned();
+        }
+        step.work.voting_on.as_ref().is_some_and(|layout| self.is_own(layout))
+    }
+
     fn prepare(&mut self, step: &mut LayoutStep<'_>) -> Progress {
-        if step.now().mono_us < self.begun_us + STARTING_WAIT_US && self.adds_starting_spare(step) {
-            self.wake_us = step.now().after_ms(STARTING_LOOK_MS);
+        let awaits_spare = step.now().mono_us < self.begun_us + STARTING_WAIT_US && self.adds_starting_spare(step);
+        if awaits_spare || !self.takes_turn(step) {
+            self.wake_us = step.now().after_ms(POLL_MS);
             return Progress::Until(self.wake_us);
         }
         let seen = self.ballot.max(step.layouts().vote().promised);
@@ -163,7 +177,8 @@ impl ChooseOp {
 
     fn finish(&self, step: &mut LayoutStep<'_>, result: Result<LayoutStamp, LayoutRefusal>) -> Progress {
         step.work.steering -= 1;
-        step.work.proposals.retain(|layout| !Arc::ptr_eq(layout, &self.own));
+        step.work.proposals.retain(|layout| !self.is_own(layout));
+        step.work.voting_on.take_if(|layout| self.is_own(layout));
         if let Some((token, _)) = self.operator {
             step.emit(Effect::LayoutAnswer(token, result));
         } else {

@@ -89,6 +89,8 @@ pub(crate) struct LayoutWork {
     steering: usize,
     /// The layouts that the running `ChooseOp`s propose.
     pub(crate) proposals: Vec<Arc<Layout>>,
+    /// The one among those whose `ChooseOp` may begin ballots. The others wait until it ends.
+    voting_on: Option<Arc<Layout>>,
     /// Since when this node has held an accepted proposal for the next layout, in monotonic microseconds.
     accepted_us: Option<u64>,
     /// The members that are down, and since when that set has been unchanged, in monotonic microseconds.

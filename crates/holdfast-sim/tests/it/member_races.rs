@@ -2,7 +2,7 @@
 //! a planted fault runs twice: the promise must hold without the fault, and break with it.
 
 use holdfast_core::layout::LayoutEdit::{Add, Cancel, Copies, Drain};
-use holdfast_core::layout::LayoutRefusal;
+use holdfast_core::layout::{LayoutChange, LayoutRefusal};
 use holdfast_core::node::Input;
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::condition::WriteCondition;
@@ -208,6 +208,30 @@ fn key_that_moves_to_the_spare(cluster: &SmallCluster) -> (String, usize) {
         Some((name, (0..3).find(|at| !homes.contains(&node_at(*at)))?))
     });
     moved.expect("the spare becomes a home")
+}
+
+/// Each repetition of a command began its own vote, and outbid the earlier ones before distant voters had answered.
+#[test]
+fn a_repeated_command_does_not_outbid_itself() {
+    let mut cluster = cluster(3, 0, None);
+    cluster.latency_us = |from, to| if from == to { 0 } else { 150_000 };
+    let before = cluster.nodes[0].0.layout().stamp();
+    let repeat_for_ms = |cluster: &mut SmallCluster, time_ms: u64| {
+        for _ in 0..time_ms / 200 {
+            let change = LayoutChange {
+                based_on: Some(before),
+                ..wait_minutes(1)
+            };
+            cluster.feed(0, Input::ChangeLayout(ClientToken(1), change));
+            cluster.pass_whole_ms(200);
+        }
+        cluster.nodes[0].0.layout().stamp()
+    };
+    // The commands pile up while no majority votes, so the oldest ones are always about to time out.
+    cluster.loses = |_, _, message| matches!(asked(message), Some(LayoutRequest::Prepare(_)));
+    assert_eq!(repeat_for_ms(&mut cluster, 20_000), before);
+    cluster.loses = |_, _, _| false;
+    assert!(repeat_for_ms(&mut cluster, 5_000) > before);
 }
 
 /// The fifth home is filled, but then the operator asks for four copies only. It keeps its row for as
