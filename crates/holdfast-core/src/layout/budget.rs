@@ -115,7 +115,7 @@ impl Layout {
         let has_crossed = !facts.has_hints && facts.stray_holders.is_empty();
         let do_zones_count =
             !self.has_stand_ins_within_zones() || self.settings.zones.rule != ZoneRule::Ignored && has_crossed;
-        Budget {
+        let budget = Budget {
             disks: until_half.filter(ends_in_half).unwrap_or(writable_disks),
             hosts: self
                 .hosts_within(writable_disks, &lost, facts)
@@ -129,7 +129,18 @@ impl Layout {
                 (None, Some(0)) => Service::ReadOnly,
                 (None, _) => Service::Partial,
             },
-        }
+        };
+        debug_assert!(
+            !budget.is_exceeded || budget.disks + budget.durable_disks + budget.hosts + budget.zones == 0,
+            "rule T1: an exceeded budget promises nothing"
+        );
+        debug_assert!(
+            facts.planted.is_some()
+                || budget.disks == 0
+                || budget.disks + unsound.len() < self.default_settings().w.into(),
+            "rule T1: the losses so far and the promised ones are fewer than W"
+        );
+        budget
     }
 
     /// The members that count as lost: down, refilling, uncovered or being removed, except for spares without writes.

@@ -22,6 +22,12 @@ impl Layout {
             self.is_moving_chunks() || self.old_serving() == before.old_serving(),
             "rule G4: a layout that gives chunks other homes says that they are moving"
         );
+        debug_assert!(
+            before
+                .moving
+                .is_none_or(|was| self.moving.map_or(!before.is_joint(), |is| is.removed >= was.removed)),
+            "rules G4, T1: removed members count as lost until a settled layout has moved all chunks"
+        );
         let serving = BTreeSet::from_iter(self.serving().map(|member| member.id));
         for partition in self.partitions() {
             let (old, new) = (self.old_lists().of(partition), self.new_lists().of(partition));
@@ -32,6 +38,10 @@ impl Layout {
             debug_assert!(
                 old == before.old_lists().of(partition) || !self.is_joint() && old == before.new_lists().of(partition),
                 "rule L3: homes change only when a joint layout settles"
+            );
+            debug_assert!(
+                old.iter().all(|home| self.role(*home).is_some()),
+                "rule L3: an old home stays a member until the layout is settled"
             );
             self.assert_codes_follow(before, partition);
         }

@@ -37,6 +37,7 @@ use crate::types::context::Context;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{Dot, NodeId};
 use crate::types::import::IMPORT_BOUNDARY;
+use crate::types::invariant::invariant;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
@@ -390,6 +391,11 @@ impl GetOp {
         if let Some(fault) = self.unproven_fault(step) {
             return self.fail(step, fault);
         }
+        invariant!(
+            step,
+            self.tally.count(Vote::Yes) > 0 || self.copies.iter().any(|(_, record)| record.is_some()),
+            "rule Q3: only the reply of a home shows that a key is absent"
+        );
         if self.lacks_a_body(&merged) {
             if self.asked_for_all {
                 return self.fail(step, ReadFault::Damaged);

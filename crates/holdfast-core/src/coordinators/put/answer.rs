@@ -62,6 +62,12 @@ impl PutOp {
             hinted: self.fan_out.tally.stand_ins(Vote::Yes).collect(),
             clocks: self.clocks.clone(),
         };
+        let mut counted = (outcome.written.iter()).chain(outcome.hinted.iter().map(|(_, node)| node));
+        invariant!(
+            step,
+            counted.all(|node| self.clocks.iter().any(|(by, _)| by == node)),
+            "rules Q1, D4: a node counts only once it has confirmed the last fan-out"
+        );
         self.missed = self.request.settings.sloppy.then(MissedHomes::default);
         self.remember_answer(step);
         self.answer(step, Answer::Put(outcome));

@@ -9,6 +9,7 @@
 pub(crate) mod answer;
 pub(crate) mod ask;
 pub(crate) mod begin;
+mod dot;
 pub(crate) mod load;
 pub(crate) mod retry;
 pub(crate) mod second_fan_out;
@@ -30,7 +31,7 @@ use crate::stand_ins::StandIns;
 use crate::types::bucket::{BucketSettings, Versioning};
 use crate::types::content::Content;
 use crate::types::context::Context;
-use crate::types::ids::{ActorId, Dot, NodeId, RequestId, Tick};
+use crate::types::ids::{Dot, NodeId, RequestId, Tick};
 use crate::types::invariant::invariant;
 use crate::types::paxos::round_tick;
 use crate::types::place::Place;
@@ -197,75 +198,6 @@ impl PutOp {
         step.disk_mut().wait(seq, SyncWaiter::OwnCopy(self.id));
     }
 
-    /// The dot of an expiry has the highest tick that its job has read, because one more could tie with the next write and
-    /// hide it. No node may issue so old a tick, so its actor is its request id.
-    fn expiry_dot(&self, step: &CoordinatorStep<'_>, read: &Context) -> Dot {
-        let tick = read.tick_max().max(Tick(1));
-        let tick = if step.is_planted(Planted::ExpiryAboveReadTick) {
-            tick.next()
-        } else {
-            tick
-        };
-        Dot {
-            actor: ActorId(self.request.id.0 as u64),
-            life: tick,
-            tick,
-        }
-    }
-
-    /// Issues a dot above all ticks that the write has seen, unless the write has a fixed one.
-    fn new_dot(
-        &mut self,
-        step: &mut CoordinatorStep<'_>,
-        copy: &mut LocalCopy,
-        own: &mut Context,
-    ) -> Result<Dot, NotBegun> {
-        if let Some(dot) = self.request.fixed_dot {
-            return Ok(dot);
-        }
-        if self.request.is_expiry {
-            return Ok(self.expiry_dot(step, own));
-        }
-        own.cover_attempts(self.sibling.request, self.request.granted_up_to);
-        let highest = self.own_highest(step).map_err(|_| NotBegun::Damaged)?;
-        let seen = copy
-            .record
-            .tick_max()
-            .max(own.tick_max())
-            .max(self.above)
-            .max(highest.tick)
-            .max(self.request.settings.client_tick_floor());
-        // A round that this home has promised does not see this write here, and must not hide it (rule C9).
-        let seen = match step.acceptor().promise_for(&self.place) {
-            Some(promise) if !step.is_planted(Planted::RoundHidesMissedPut) => promise.tick_above(seen),
-            _ => seen,
-        };
-        let (local, tick) = step
-            .disk_mut()
-            .issue_tick(&copy.local, seen)
-            .map_err(|bound| NotBegun::Bound(bound, seen))?;
-        if !self.request.origin.allows(tick) {
-            return Err(NotBegun::NoGoAhead(tick));
-        }
-        invariant!(
-            step,
-            tick > seen,
-            "rule D4: a new dot lies above all that its write has seen"
-        );
-        invariant!(
-            step,
-            tick <= step.disk().clock().durable(),
-            "rule D1: a tick lies below the bound on disk"
-        );
-        copy.local = local;
-        self.sibling.content.set_date(tick, step.now().wall_ms);
-        Ok(Dot {
-            actor: step.disk().identity().actor,
-            life: local.life,
-            tick,
-        })
-    }
-
     fn own_sibling(&self) -> Sibling {
         Sibling {
             dot: self.sibling.dot,
@@ -313,6 +245,13 @@ impl PutOp {
         self.sibling.dot = self.new_dot(step, &mut after, &mut own)?;
         if self.place.version.is_null() {
             after.record.put(&own, self.own_sibling());
+            let may_go = |old: &Sibling| old.is_covered_by(&own) || old.dot.is_imported() || own.has_lock_fence();
+            invariant!(
+                step,
+                (before.iter().flat_map(|copy| copy.record.siblings()))
+                    .all(|old| after.record.find(old.dot).is_some() || may_go(old)),
+                "rule D3: a put replaces only the siblings that it has seen"
+            );
             if step.is_planted(Planted::ImportedSiblingKept) {
                 let siblings = [after.record.siblings(), &[self.own_sibling()]].concat();
                 after.record = Record::from_parts(after.record.context().clone(), siblings);

@@ -4,6 +4,7 @@
 //! each chosen record continues the one that was chosen before it.
 
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::round::versions::{DraftVersions, require_lock_fences, unavailable};
@@ -64,6 +65,11 @@ impl Draft {
             .iter()
             .map(|promise| promise.acceptor.state.committed_tick)
             .max();
+        let last_accepted = promises.iter().map(|PrepareReply { acceptor, .. }| {
+            let tick = (acceptor.unfinished.as_ref()).map(|proposal| proposal.copy.record.tick_max());
+            (acceptor.state.accepted, Reverse(tick))
+        });
+        let accepted_tick = last_accepted.max().and_then(|(_, Reverse(tick))| tick);
         let (mut copy, mut highest, mut stored) = (own, AcceptorCopy::default(), Vec::new());
         for promise in promises {
             if let ReadResult::Copy(theirs) = promise.record {
@@ -93,6 +99,11 @@ impl Draft {
             step,
             Some(proposal.copy.record.tick_max()) >= chosen_tick,
             "rule C2: a proposal continues the last record that was chosen"
+        );
+        invariant!(
+            step,
+            Some(proposal.copy.record.tick_max()) >= accepted_tick,
+            "rule C1: a proposal continues the accepted one with the highest ballot"
         );
         versions.inherit(&mut proposal);
         Self {
@@ -250,7 +261,7 @@ impl Draft {
             return Ok(dot);
         }
         match &write.put.value {
-            PutValue::Amendment(amendment) => return self.versions.amend(write, amendment, copy).map(|()| dot),
+            PutValue::Amendment(amendment) => return self.versions.amend(step, write, amendment, copy).map(|()| dot),
             PutValue::Imported(imported) => {
                 return self.versions.import_null(step, write, imported, copy).map(|()| dot);
             }

@@ -16,9 +16,12 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::amendment::{Amender, Amendment, Change};
 use crate::types::condition::Unmet;
+use crate::types::content::Content;
 use crate::types::context::Context;
 use crate::types::ids::{Dot, NodeId, RequestId, Tick, VersionId};
 use crate::types::import::{IMPORT_BOUNDARY, ImportState, ImportedVersion};
+use crate::types::invariant::invariant;
+use crate::types::lock::RetentionMode;
 use crate::types::paxos::{ROUND_ACTOR, Receipt, round_dot};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
@@ -337,6 +340,7 @@ impl DraftVersions {
     /// Changes the tags, the ACL or the lock of a version, or of one sibling of the null version.
     pub(super) fn amend(
         &mut self,
+        step: &CoordinatorStep<'_>,
         write: &RoundWrite,
         amendment: &Amendment,
         null: &mut RecordCopy,
@@ -354,8 +358,29 @@ impl DraftVersions {
             .content_mut(amendment.sibling)
             .filter(|content| !content.is_deletion());
         let is_replica = write.put.settings.import == ImportState::Replica;
-        amendment.apply(content.ok_or(Unmet::NoObject)?, self.earliest_ms, is_replica)?;
+        let content = content.ok_or(Unmet::NoObject)?;
+        let complies_until_ms = |content: &Content| {
+            let retention = content
+                .lock()
+                .retention
+                .filter(|it| it.mode == RetentionMode::Compliance);
+            retention
+                .map_or(0, |retention| retention.until_ms)
+                .max(self.earliest_ms)
+        };
+        let until_ms = complies_until_ms(content);
+        amendment.apply(content, self.earliest_ms, is_replica)?;
+        invariant!(
+            step,
+            complies_until_ms(content) >= until_ms,
+            "rule V8: no amendment shortens a retention in compliance mode"
+        );
         if is_first_null_lock {
+            invariant!(
+                step,
+                write.whole_read.as_ref().is_some_and(|read| read.gap.is_none()),
+                "rule V8: a lock fence rests on a whole read without a gap"
+            );
             record.add_lock_fence();
         }
         other.into_iter().for_each(|copy| self.propose(copy));

@@ -13,6 +13,7 @@ use crate::replica::step::Step;
 use crate::types::condition::WriteCondition;
 use crate::types::content::StoredBody;
 use crate::types::ids::RequestId;
+use crate::types::invariant::invariant;
 use crate::types::place::Place;
 use crate::types::storage::Space;
 use crate::wire::load::Load;
@@ -54,6 +55,11 @@ impl UploadOp {
 
     /// Puts the object and closes the upload in one batch.
     pub(super) fn complete(&self, step: &mut CoordinatorStep<'_>, info: UploadInfo) -> Progress {
+        invariant!(
+            step,
+            info.state == UploadState::Open || info.state == UploadState::Completed && self.was_completed,
+            "rules D9, D10: no completion follows an abort, and a repeated one first looks for its object"
+        );
         let Some(incoming) = self.completion(step, info) else {
             return Progress::Done;
         };

@@ -15,6 +15,7 @@ use crate::replica::step::Step;
 use crate::types::content::ManifestPart;
 use crate::types::garbage::{ChunkRange, GcReply, GcRequest, ReplacedBody, Tombstone, TombstoneKind};
 use crate::types::ids::{NodeId, PartId, Partition};
+use crate::types::invariant::invariant;
 use crate::types::place::{Place, first_u64};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, Space};
@@ -303,9 +304,19 @@ impl GarbageBatch {
     }
 
     /// Lists the garbage chunks for [`Self::ask_to_remove`], and stores that absent members must delete them later.
-    pub(super) fn begin_removal(&mut self, step: &mut GcStep<'_>) {
+    pub(super) fn begin_removal(&mut self, step: &mut GcStep<'_>, gate: &Gate) {
+        let has_absent = step.gc.pass.absent.as_ref().and_then(Absent::first).is_some();
+        let is_gate_open = |one: &Candidate| !has_absent && gate.partitions().contains(&one.place.partition);
+        let is_replaced_body = |one: &Candidate| one.replaced.is_some() && one.tombstone.is_none();
+        invariant!(
+            step,
+            self.candidates
+                .iter()
+                .all(|one| is_gate_open(one) || is_replaced_body(one)),
+            "rules G1, X1: only replaced bodies go while a member is absent or holds hints"
+        );
         self.unremoved = self.parts().map(ChunkRange::of).collect();
-        if step.gc.pass.absent.as_ref().and_then(Absent::first).is_some() {
+        if has_absent {
             let mut batch = Batch::default();
             for candidate in &self.candidates {
                 step.garbage_mut().note_owed(candidate.parts.clone(), &mut batch);

@@ -301,7 +301,7 @@ impl CollectOp {
             }) {
                 return Ok(Progress::Done);
             }
-            self.batch.begin_removal(step);
+            self.batch.begin_removal(step, &self.gate);
             return self.remove_more(step);
         }
         core::mem::take(&mut self.batch).confirm(step, &mut self.gate);

@@ -267,6 +267,11 @@ impl Acceptor<'_> {
             }
             return Ok((RoundReply::Stored, self.io().storage.last_write()));
         }
+        invariant!(
+            self,
+            self.unfinished_round(&round.place).and_then(|open| open.ballot) < Some(round.ballot),
+            "rule C1: a proposal replaces only one with a lower ballot"
+        );
         (state.n, state.promised, state.accepted) = (round.n, round.ballot, round.ballot);
         let mut batch = Batch::default();
         self.put_state(&round.place, &state, &mut batch);
@@ -315,6 +320,11 @@ impl Acceptor<'_> {
         if let Some(state) = newer {
             self.put_state(place, state, &mut batch);
             if !state.is_unfinished() {
+                invariant!(
+                    self,
+                    self.unfinished_round(place).and_then(|open| open.ballot) <= Some(round.ballot),
+                    "rule C1: a commit removes no proposal with a higher ballot"
+                );
                 batch.remove(Space::Proposals, place.row_key());
             }
         }

@@ -116,6 +116,11 @@ impl Clock {
         (!is_covered).then(|| Tick::from_millis(wall_ms.max(tick.millis() + 1) + BOUND_AHEAD_MS))
     }
 
+    /// Whether every new life will begin with a tick above this one, in this run and in later ones.
+    pub(crate) fn stays_above(&self, tick: Tick) -> bool {
+        self.first_tick_max.min(Self::start(self.written).first_tick_max) >= tick
+    }
+
     /// Whether a life began since the start while the clock was far ahead of what it shows now. New lives lie above it,
     /// and other nodes refuse them (rule S4).
     pub(crate) const fn has_lived_ahead(&self, wall_ms: u64) -> bool {
@@ -150,6 +155,7 @@ impl Clock {
 
     /// Records that the tick bound from [`Clock::raise`] was written in batch `seq`.
     pub(crate) fn bound_written(&mut self, bound: Tick, seq: WriteSeq) {
+        debug_assert!(bound >= self.written, "rule D1: the tick bound on disk only rises");
         self.written = self.written.max(bound);
         self.written_in = seq;
     }

@@ -25,6 +25,7 @@ use crate::types::announcement::{Announcement, PriorKnowledge};
 use crate::types::bucket::Copies;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::{ActorId, BucketId, NodeId, Partition, SYSTEM_BUCKET, Tick};
+use crate::types::invariant::invariant;
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
@@ -316,6 +317,11 @@ impl Disk<'_> {
         if members.clone().any(|node| is_awaited(&node)) || !self.layout().has_voter_majority(answered) {
             return;
         }
+        invariant!(
+            self,
+            self.state.identity.disk != DataState::Old,
+            "rule S1: an old copy is never confirmed"
+        );
         if self.state.identity.disk == DataState::New {
             self.state.identity.disk = DataState::Whole;
         }
@@ -417,6 +423,11 @@ impl Disk<'_> {
             && !filling.damaged.exhaust(node)
         {
             filling.done.insert(node);
+            invariant!(
+                self,
+                (self.state.trust.fills_from_us()).is_some_and(|from_us| from_us <= self.now().mono_us),
+                "rules S2, C6: a refill counts a source only after the forgotten answers have expired"
+            );
             self.end_filling_if_full();
         }
     }

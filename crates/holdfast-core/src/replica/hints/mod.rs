@@ -267,6 +267,12 @@ impl Hints<'_> {
         }
         let owed_before = before.map_or(&[][..], |hint| &hint.owed);
         self.count_hint(place.partition, owed_before, &after.owed);
+        invariant!(
+            self,
+            before.is_some()
+                || (after.owed.iter()).all(|home| self.state.owed_to(*home) > 0 && self.state.are_of(place.partition)),
+            "rules H3, G1: handoffs and the gate know of each new hint"
+        );
         self.report_hint(place, owed_before, &after.owed);
         let seq = self.disk_mut().write(batch, after.record.tick_max());
         self.io_mut().follow_ups.handoffs.extend(&after.owed);

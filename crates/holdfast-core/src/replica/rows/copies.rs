@@ -225,6 +225,14 @@ impl Rows<'_> {
             decode_row(encode_row(after.local, &after.record)).is_ok_and(|(_, read)| read == after.record),
             "rule D3: a stored record is canonical, and reads back as it was"
         );
+        invariant!(
+            self,
+            place.version.is_null()
+                || !before.is_tombstone()
+                || after.record.is_tombstone()
+                || after.record.is_locked_version(),
+            "rule V2: only a locked value undoes the removal of a version"
+        );
         change_bodies(
             Space::Bodies,
             place,

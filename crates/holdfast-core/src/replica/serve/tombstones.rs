@@ -17,7 +17,7 @@ use crate::types::fingerprint::Digest;
 use crate::types::garbage::{Tombstone, TombstoneKind};
 use crate::types::ids::{ActorId, Life, Tick, UploadId};
 use crate::types::import::IMPORT_BOUNDARY;
-use crate::types::invariant::DeletionCheck;
+use crate::types::invariant::{DeletionCheck, invariant};
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::record::Record;
@@ -217,6 +217,16 @@ fn erase_record(step: &mut ReplicaStep<'_>, place: &Place, batch: &mut Batch) ->
     if !may_forget || step.rows().remove_from_index(Held::AsHome, place, batch).is_err() {
         return false;
     }
+    invariant!(
+        step,
+        step.disk().clock().stays_above(copy.record.tick_max()),
+        "rules D1, G3: later writes rank above a forgotten tombstone, also after a restart"
+    );
+    invariant!(
+        step,
+        !place.version.is_null() || step.acceptor().unfinished_round(place).is_none(),
+        "rule C7: a tombstone stays beside an unfinished proposal"
+    );
     batch.remove(Space::Rows, place.row_key());
     log_erasure(step, place, batch);
     true
