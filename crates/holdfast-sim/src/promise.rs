@@ -49,6 +49,8 @@ listed_enum! {
         ReadsCurrent,
         /// A get reads the hints that its coordinator holds or must know of, or names their holders as unheard (rule Q3).
         HintsRead,
+        /// A get that relies on a holder's answer without a hint counts only what the homes have held since (rule Q3).
+        HoldersFirst,
         /// A listing shows what gets would find (rule Q4).
         ListingsMatch,
         /// A member's reply to a listing has every row of the range that it has scanned (rules Q4, V3, X3).
@@ -119,6 +121,8 @@ listed_enum! {
         AmendmentsKept,
         /// A locked version stays, and its lock is not weakened, unless that lock allows it (rule V8).
         LocksKept,
+        /// A null version that a client has locked is stored only with its lock fence (rule V8).
+        NullLocksFenced,
         /// The index of versions on each disk matches the records on that disk.
         IndexFits,
         /// An acknowledged chunk survives W − 1 lost disks, and after a drop those of a complete stripe (rules E3, E6, E8).
@@ -137,6 +141,8 @@ listed_enum! {
         /// A budget subtracts each member that its node knows to be down, refilling or damaged, and the autopilot stays
         /// within it (rules T1, T4, R5).
         LossesCounted,
+        /// A budget promises no zone while its node knows of hints or strays that may lie in one zone alone (rule Z2).
+        ZoneAwaitsHandoff,
         /// A member gossips the damage that it has found until that is repaired, also after a restart (rule R5).
         DamageReported,
         /// A member that has lost pieces gossips its refill until all others have compared with it (rules R3, T1).

@@ -11,8 +11,8 @@ use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 
 impl PutOp {
-    /// The dot of an expiry has the highest tick that its job has read, because one more could tie with the next write and
-    /// hide it. No node may issue so old a tick, so its actor is its request id.
+    /// The dot of an expiry has the highest tick that its job has read, because one more could tie with the next write
+    /// and hide it. No node may issue so old a tick, so its actor is its request id.
     pub(super) fn expiry_dot(&self, step: &CoordinatorStep<'_>, read: &Context) -> Dot {
         let tick = read.tick_max().max(Tick(1));
         let tick = if step.is_planted(Planted::ExpiryAboveReadTick) {

@@ -4,13 +4,16 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_core::layout::{Budget, Layout, MemberRole, N_ALL, N_DEFAULT};
+use holdfast_core::layout::{Budget, Layout, Member, MemberRole, N_ALL, N_DEFAULT};
 use holdfast_core::node::Node;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::types::quorum::majority;
+use holdfast_core::types::member::facts::Hinted;
+use holdfast_core::types::quorum::{ZoneRule, majority};
 
 use crate::checkers::failures::trust::DiskReport;
+use crate::judgements::Judgement;
+use crate::judgements::Unjudged::NoCase;
 
 /// How many lost members every acknowledged write and chunk survives, by a node's layout and buckets.
 #[must_use]
@@ -50,6 +53,28 @@ pub fn check_counted(node: &Node, budget: Budget) -> Option<String> {
         let counted = Vec::from_iter(counted.iter().map(|member| member.id));
         format!("says {budget:?}, although a write survives {allowed} losses, and {counted:?} count as lost")
     })
+}
+
+/// Checks a promised zone where one zone could form a quorum with stand-ins. A write may then lie in that zone alone,
+/// if zones are ignored or until its hints and strays are delivered (rule Z2). This needs no such write.
+pub fn check_promised_zone(node: &Node, budget: Budget) -> Judgement {
+    let layout = node.layout();
+    let count_apart = |one: &Member, other: &Member| {
+        one.id != other.id && !(layout.settings().members_are_disks && one.host == other.host)
+    };
+    let has_neighbour =
+        |one: &Member| (layout.serving()).any(|other| one.zone == other.zone && count_apart(one, other));
+    if budget.zones == 0 || !layout.serving().any(has_neighbour) {
+        return Err(NoCase);
+    }
+    let holds_for_others = |member: &NodeId| {
+        node.facts_of(*member)
+            .is_some_and(|facts| facts.pieces.holds_strays || facts.hinted != Hinted::of(&[]))
+    };
+    let holders = Vec::from_iter(layout.members().iter().map(|member| member.id).filter(holds_for_others));
+    let rule = layout.settings().zones.rule;
+    Ok((rule == ZoneRule::Ignored || !holders.is_empty())
+        .then(|| format!("promises a zone under the rule {rule:?}, while {holders:?} hold hints or strays")))
 }
 
 /// In a repaired cluster, every member must state the full budget.

@@ -246,8 +246,11 @@ impl World {
 
     fn judge_claim(&self, monitor: &mut Monitor, budgets: &mut Budgets, reader: usize, inputs: Inputs) {
         let Some(node) = self.node_of(reader) else { return };
-        let found = budget::check_counted(node, node.budget()).map(|what| format!("n{reader} {what}"));
+        let (budget, of_reader) = (node.budget(), |what| format!("n{reader} {what}"));
+        let found = budget::check_counted(node, budget).map(of_reader);
         monitor.report(self.now_us, Promise::LossesCounted, found);
+        let found = budget::check_promised_zone(node, budget).map(|found| found.map(of_reader));
+        monitor.judge(self.now_us, Promise::ZoneAwaitsHandoff, found);
         let losses = self.claim_or_decline(monitor, reader);
         // All data are known to survive the losses that a standing claim allows.
         let standing = || budgets.claims.values().flat_map(|(_, losses)| losses);

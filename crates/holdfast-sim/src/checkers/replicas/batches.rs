@@ -1,18 +1,18 @@
-//! *No batch takes a row back, and rows that belong together change together* (rules D3, D9, V2, V6, B3, C5, C7).
+//! *No batch takes a row back, and rows that belong together change together* (rules D3, D9, V2, V6, V8, B3, C5, C7).
 //!
 //! Other homes hide one disk's mistake from clients, and a comparison mends it before the run ends. So each batch is
 //! judged as it is written.
 
 use holdfast_core::registry::Registry;
 use holdfast_core::types::bucket::Copies;
-use holdfast_core::types::content::BodyForm;
+use holdfast_core::types::content::{AmendedHeader, BodyForm};
 use holdfast_core::types::ids::SYSTEM_BUCKET;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::rows::decode_entry;
 
-use super::inclusion::{includes, includes_multipart, register_in, register_of};
+use super::inclusion::{has_lock_fence, includes, includes_multipart, register_in, register_of};
 use super::{MemberStep, Objection, Ruling, Rulings, UNKNOWN_PAST, require};
 use crate::promise::Promise;
 use crate::truth::row_history::{BatchChange, record_in};
@@ -31,6 +31,8 @@ pub fn check(step: &MemberStep<'_>, write: &BatchChange, writes: &[BatchChange],
             if place.bucket == SYSTEM_BUCKET && write.space == Space::Rows && after.is_some() {
                 verdicts.push((Promise::RegistryFits, check_registry(step, &place)));
             }
+            let fenced = after.as_ref().and_then(|after| check_lock_fence(step, &place, after));
+            verdicts.extend(fenced.map(|verdict| (Promise::NullLocksFenced, verdict)));
             let Ok(before) = &write.before else {
                 return verdicts.push((Promise::RowsGrow, Err(UNKNOWN_PAST)));
             };
@@ -63,6 +65,19 @@ pub fn check(step: &MemberStep<'_>, write: &BatchChange, writes: &[BatchChange],
         }
         _ => {}
     }
+}
+
+/// Without the fence, a delayed write from before the bucket had object lock would replace the locked sibling. `None`
+/// unless this is a null version whose lock a client has changed.
+fn check_lock_fence(step: &MemberStep<'_>, place: &Place, record: &Record) -> Option<Ruling> {
+    let is_locked = |own: &&Sibling| place.version.is_null() && own.content.is_amended_by_client(AmendedHeader::Lock);
+    let locked = record.siblings().iter().find(is_locked)?;
+    if locked.dot.is_imported() && !has_lock_fence(record) {
+        return Some(Err(Objection::Declined("an import may have brought the first lock")));
+    }
+    Some(require(has_lock_fence(record), || {
+        format!("{} stores {locked:?} of {:?} without a lock fence", step.me, place.key)
+    }))
 }
 
 fn check_bodies<'a>(

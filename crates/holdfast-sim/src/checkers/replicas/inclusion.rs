@@ -29,7 +29,7 @@ pub fn class_of(sibling: &Sibling) -> VersionClass {
     }
 }
 
-fn has_lock_fence(record: &Record) -> bool {
+pub fn has_lock_fence(record: &Record) -> bool {
     record.context().tick_of(ActorId(u64::MAX - 1), Tick(0)).is_some()
 }
 

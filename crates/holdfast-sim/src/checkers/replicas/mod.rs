@@ -9,6 +9,7 @@ mod dates;
 mod fences;
 pub mod forwards;
 mod hints;
+mod holders_first;
 pub(crate) mod inclusion;
 mod observe;
 mod proposals;
@@ -91,6 +92,7 @@ fn require_known(holds: Option<bool>, what: impl FnOnce() -> String) -> Ruling {
 struct Process {
     requests: ArrivedRequests,
     heard: quorums::Heard,
+    holders: holders_first::HolderReplies,
     missed: hints::MissedWrites,
     promises: fences::OpenPromises,
     clock_off_ms: Option<i64>,
@@ -112,6 +114,7 @@ impl StepChecks {
     pub fn note_input(&mut self, step: &MemberStep<'_>, input: &Input) {
         let process = self.processes.entry(step.me).or_default();
         process.requests.note_input(step, input);
+        process.holders.note_input(step, input);
         if let Input::Peer(from, envelope) = input {
             process.heard.note_arrival(*from, &envelope.message);
         }
@@ -128,6 +131,7 @@ impl StepChecks {
             let (message, requests) = (&envelope.message, &mut process.requests);
             requests.note_sent(step, *to, message);
             process.heard.note_sent(step, *to, message);
+            process.holders.note_sent(step, *to, message);
             process.missed.note_sent(step, message);
             self.part_stamps.note_sent(message);
             if let Some(prepared) = self.proposals.check_sent(step, envelope, &mut verdicts) {
@@ -173,6 +177,8 @@ impl StepChecks {
             let commit = self.proposals.commit_of(step, served);
             quorums::check_write(step, served, answer, commit, &self.part_stamps, verdicts);
             quorums::check_read(step, served, answer, &process.heard, verdicts);
+            let ordered = process.holders.check(step, served, answer);
+            verdicts.extend(ordered.map(|verdict| (Promise::HoldersFirst, verdict)));
             process.missed.note_answer(step, served, answer, commit);
         }
         process.missed.check_due(step, verdicts);
