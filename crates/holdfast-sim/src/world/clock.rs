@@ -14,6 +14,8 @@ pub struct NodeClock {
     pub drift_ppm: i64,
     /// True time at which the process started.
     pub started_us: u64,
+    /// True time at which the wall clock last jumped.
+    pub jumped_us: Option<u64>,
 }
 
 impl NodeClock {
@@ -22,6 +24,10 @@ impl NodeClock {
         // divisions are slow.
         let drift_us = span_us as i64 * self.drift_ppm / 1_000_000;
         span_us.saturating_add_signed(drift_us)
+    }
+
+    pub const fn jump(&mut self, true_us: u64, offset_ms: i64) {
+        (self.jumped_us, self.offset_ms) = (Some(true_us), offset_ms);
     }
 
     /// What the clocks show at a true time.
@@ -61,6 +67,7 @@ mod tests {
                 offset_ms: -40,
                 drift_ppm,
                 started_us: 1_234_567,
+                jumped_us: None,
             };
             for mono_us in [0, 1, 999, 1_000_001, 61_000_003] {
                 let at = clock.true_us_of(mono_us);

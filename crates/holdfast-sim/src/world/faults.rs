@@ -223,7 +223,7 @@ impl World {
             of.disk.store.set_full(false);
             of.disk.store.set_nearly_full(false);
             of.disk.index_errors.set(None);
-            of.clock.offset_ms = offset_ms;
+            of.clock.jump(self.now_us, offset_ms);
             for peer in (0..self.members.len()).filter(|peer| *peer != member) {
                 self.plan_detection(member, peer, 1_000, 2_000_000);
             }
@@ -298,7 +298,7 @@ impl World {
         monitor.trace.line(self.now_us, || {
             format!("the clock of n{member} is now off by {offset_ms} ms")
         });
-        self.members[member].clock.offset_ms = offset_ms;
+        self.members[member].clock.jump(self.now_us, offset_ms);
     }
 
     fn pause(&mut self, member: usize, lasts_us: u64) {

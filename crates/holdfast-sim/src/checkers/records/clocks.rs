@@ -23,6 +23,10 @@ use crate::world::{Process, World};
 /// Only one clock at a time is off by more than this.
 const FAR_OFF_MS: u64 = 60_000;
 
+/// A completion is routed when it arrives, and gets its dot after it has read its upload. Its deadline, at most
+/// this long, bounds the time between the two.
+const ROUTED_WITHIN_US: u64 = 5_000_000;
+
 /// Another home, as the node that begins a write sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct HomeClock {
@@ -140,9 +144,9 @@ impl World {
             Cause::Other => return Err(NoCase),
         };
         let homes = monitor.begun(node.actor(), node.layout(), change).ok_or(NoCase)?;
-        // A completion begins when it reads its upload. What the node believes of the clocks may have changed since.
-        if is_completion {
-            return Err(Declined("a completion has begun before its first dot"));
+        let is_recent = |jumped_us| self.now_us < jumped_us + ROUTED_WITHIN_US;
+        if is_completion && of.clock.jumped_us.is_some_and(is_recent) {
+            return Err(Declined("a completion may have been routed before the clock jumped"));
         }
         let views = node.members(of.clock.read(self.now_us));
         let heard = counted_leads(of.id, node.layout(), &views);

@@ -69,7 +69,7 @@ fn has_row(cluster: &SmallCluster, at: usize) -> bool {
     row_of(cluster, at, Space::Uploads, &place("k")).is_some()
 }
 
-/// The checker `RightClockFirst` cannot judge completions (rule S4).
+/// A completion issues a dot like any other write, so rule S4 covers it.
 #[test]
 fn a_home_whose_clock_is_off_forwards_a_completion() {
     must_hold(four_nodes(None), |cluster, [a, b, ..]| {
