@@ -77,12 +77,7 @@ fn place_of(space: Space, key: &[u8]) -> Option<Place> {
 
 impl AntiEntropyStep<'_> {
     pub(super) fn has_unreadable_rows(&self) -> bool {
-        let rows = self.unreadable.rows.borrow();
-        rows.iter().any(|(space, key)| !self.is_in_deleted_bucket(*space, key))
-    }
-
-    fn is_in_deleted_bucket(&self, space: Space, key: &[u8]) -> bool {
-        place_of(space, key).is_some_and(|place| self.buckets().registry().is_deleted(place.bucket))
+        self.unreadable.count() > 0
     }
 
     /// Whether a row is a body without which its key reads completely. A salvage can leave one that no record names,
@@ -99,7 +94,7 @@ impl AntiEntropyStep<'_> {
     pub(super) fn assign_unreadable_rows(&mut self) {
         let rows = self.unreadable.rows.borrow().clone();
         for (space, key) in rows {
-            if self.is_in_deleted_bucket(space, &key) || self.is_unneeded_body(space, &key) {
+            if self.is_unneeded_body(space, &key) {
                 self.unreadable.forget(space, &key);
                 continue;
             }

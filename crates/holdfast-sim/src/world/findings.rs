@@ -112,15 +112,9 @@ impl Findings {
         self.known.len() > count_before
     }
 
-    /// Compares the findings with whether the member gossips damage. Returns an item for which it should, but does not.
-    pub fn unreported(
-        &mut self,
-        now_us: u64,
-        runs_since_us: u64,
-        store: &MemoryStore,
-        is_reported: bool,
-    ) -> Option<Item> {
-        let mut missed = None;
+    /// Compares the findings with whether the member gossips damage. Returns the items whose report is overdue.
+    pub fn unreported(&mut self, now_us: u64, runs_since_us: u64, store: &MemoryStore, is_reported: bool) -> Vec<Item> {
+        let mut missed = Vec::new();
         for (item, (found_us, progress)) in &mut self.known {
             let within_us = if matches!(item, Item::Row(..)) {
                 ROW_REPORTED_WITHIN_US
@@ -138,7 +132,7 @@ impl Findings {
                 (Progress::Durable, false) if now_us < *found_us + within_us => Progress::Found,
                 (Progress::Missed, _) | (_, true) => continue,
                 (_, false) => {
-                    missed = Some(item.clone());
+                    missed.push(item.clone());
                     Progress::Missed
                 }
             };

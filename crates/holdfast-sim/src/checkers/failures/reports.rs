@@ -2,9 +2,8 @@
 //! R5, S1, S2, F4).
 
 use holdfast_core::node::Node;
-use holdfast_core::types::ids::{BucketId, NodeId};
+use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
-use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::Storage;
 use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
@@ -58,28 +57,23 @@ impl World {
         let of = &mut self.members[member];
         let runs_since_us = of.up_since_us.max(of.paused_until_us);
         let missed = (of.disk.findings).unreported(self.now_us, runs_since_us, &of.disk.store, report.is_damaged);
-        if let Some(Item::Piece(id)) = missed {
-            let holders = self.disks(monitor).holders(&Stored::Chunk(id.partition, id.chunk));
-            if holders.is_none_or(|holders| !holders.survive(MachineSet::default())) {
-                return monitor.decline(
-                    Promise::DamageReported,
-                    "no object may need a piece that is beyond repair",
-                );
+        if missed.is_empty() {
+            monitor.kept(Promise::DamageReported);
+        }
+        for item in missed {
+            if let Item::Piece(id) = item {
+                let holders = self.disks(monitor).holders(&Stored::Chunk(id.partition, id.chunk));
+                if holders.is_none_or(|holders| !holders.survive(MachineSet::default())) {
+                    monitor.decline(
+                        Promise::DamageReported,
+                        "no object may need a piece that is beyond repair",
+                    );
+                    continue;
+                }
             }
+            let found = format!("n{member} has found that it cannot read {item}, but reports no damage");
+            monitor.report(self.now_us, Promise::DamageReported, Some(found));
         }
-        if let Some(Item::Row(_, key)) = &missed
-            && Place::parse(key).is_some_and(|(place, _)| self.is_deleted(place.bucket))
-        {
-            return monitor.decline(Promise::DamageReported, "the row's bucket is deleted");
-        }
-        let found = missed.map(|item| format!("n{member} has found that it cannot read {item}, but reports no damage"));
-        monitor.report(self.now_us, Promise::DamageReported, found);
-    }
-
-    /// Whether some running member knows that this bucket has been deleted.
-    fn is_deleted(&self, bucket: BucketId) -> bool {
-        let mut registries = (0..self.members.len()).filter_map(|member| Some(self.node_of(member)?.registry()));
-        registries.any(|registry| registry.is_deleted(bucket))
     }
 
     /// Checks a new report of a member that has lost pieces.

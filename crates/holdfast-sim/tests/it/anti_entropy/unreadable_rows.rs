@@ -1,11 +1,14 @@
 //! Damage counts whichever read has met it, and stops counting when it is gone (rule R5).
 
 use bytes::Bytes;
+use holdfast_core::types::bucket::BucketState;
 use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Get, Put, Request, WantedBodies};
 
-use crate::one_key::{damage, four_nodes_with_bucket, must_put, place, read, stored, value};
+use crate::one_key::{
+    bucket, damage, four_nodes_with_bucket, must_put, place, read, register, roles, sloppy_value, stored, value,
+};
 use crate::outdated_homes::list;
 use crate::small_cluster::{SmallCluster, key, settings};
 
@@ -137,4 +140,47 @@ fn a_damaged_receipt_does_not_count() {
     assert!(has_receipt(&cluster) && !is_damaged(&cluster, a));
     cluster.pass_ms(15 * 60_000);
     assert!(!has_receipt(&cluster));
+}
+
+/// Four nodes that compare every ten seconds.
+fn comparing_often() -> (SmallCluster, [usize; 4]) {
+    let cluster = SmallCluster::configured(4, None, |config| config.compare_every_ms = 10_000);
+    (cluster, roles())
+}
+
+/// Makes orphans of all objects.
+fn mark_bucket_deleted(cluster: &mut SmallCluster) {
+    let mut row = bucket("bucket", settings(2));
+    (row.state, row.deletions) = (BucketState::Deleted, 1);
+    register(cluster, 100, row);
+    assert!((cluster.nodes.iter()).all(|(node, _)| node.registry().is_deleted(settings(2).id)));
+}
+
+/// A home and a stand-in had acknowledged an orphan. The home did not count its unreadable record, so the budget
+/// allowed the loss of the last intact copy.
+#[test]
+fn a_damaged_orphan_counts_until_it_is_repaired() {
+    let (mut cluster, [a, b, c, _]) = comparing_often();
+    cluster.loses_comparisons = true;
+    cluster.loses = |_, to, message| match message {
+        Message::Write(write) => write.place.key == "k" && to != roles()[3],
+        _ => matches!(message, Message::Read { place, .. } if place.key == "k"),
+    };
+    cluster.part(a, b);
+    cluster.part(a, c);
+    must_put(&mut cluster, 1, a, sloppy_value("orphan", 2));
+    cluster.join(a, b);
+    cluster.join(a, c);
+    mark_bucket_deleted(&mut cluster);
+    damage(&mut cluster, a, Space::Rows, &place("k"));
+    cluster.ask(a, list(settings(2)));
+    cluster.pass_ms(30_000);
+    assert!(is_damaged(&cluster, a));
+    assert!(stored(&cluster, b, "k").is_none() && stored(&cluster, c, "k").is_none());
+
+    cluster.loses = |_, _, _| false;
+    cluster.loses_comparisons = false;
+    cluster.pass_ms(90_000);
+    assert!(!is_damaged(&cluster, a));
+    assert!([a, b, c].iter().all(|home| stored(&cluster, *home, "k").is_some()));
 }
