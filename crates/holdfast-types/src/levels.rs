@@ -16,5 +16,5 @@ pub const LEVEL_OF_0_5: u16 = 8;
 pub const FORMAT_LEVEL: u16 = LEVEL_OF_0_5;
 
 /// Members and gateways below this level are refused when they connect, so no feature up to it needs a check. The
-/// stored data of lower levels are still read (decision 97).
-pub const PEER_LEVEL_MIN: u16 = LEVEL_OF_0_3;
+/// stored data of lower levels are still read (decision 108).
+pub const PEER_LEVEL_MIN: u16 = LEVEL_OF_0_5;

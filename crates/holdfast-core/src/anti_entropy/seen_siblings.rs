@@ -12,7 +12,6 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
-use crate::wire::LEVEL_OF_0_5;
 
 /// The most comparisons that begin at once when writes of bodies pause. Further members await their periodic turn.
 const COMPARISONS_MAX: usize = 8;
@@ -68,9 +67,7 @@ impl AntiEntropyStep<'_> {
     /// while any member holds hints, because a stand-in could later hand it the only copy of a sibling.
     pub(super) fn wants_to_see_siblings(&self, member: NodeId) -> bool {
         let has_hints = self.hints().index().has_any() || self.membership().gossip.all_hint_holders().next().is_some();
-        !has_hints
-            && self.membership().is_known_to_have(member, LEVEL_OF_0_5)
-            && self.garbage().lacks_comparison(member)
+        !has_hints && self.garbage().lacks_comparison(member)
     }
 
     /// Stores the time of each comparison whose repairs have all ended, unless its member is down, which repairs skip.

@@ -15,7 +15,6 @@ use crate::types::erasure::PieceId;
 use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::random::SeededRandom;
 use crate::types::storage::StoredChunk;
-use crate::wire::LEVEL_OF_0_5;
 use crate::wire::load::Load;
 
 /// A page of the handover spans at least this many partitions, if that many are left. Each costs its homes a seek.
@@ -127,9 +126,7 @@ impl<'a> ChunkPage<'a> {
     fn add(&mut self, step: &ReplicaStep<'a>, chunk: StoredChunk) {
         let placement = Placement::of_header(step.buckets(), &chunk.header);
         // One of too few homes must verify its copy on disk first (rule E6). `PieceHandover` can wait for that read.
-        let verifies = |home: NodeId| {
-            home != step.me() && !step.layout().is_joint() && step.membership().is_known_to_have(home, LEVEL_OF_0_5)
-        };
+        let verifies = |home: NodeId| home != step.me() && !step.layout().is_joint();
         // A former home cannot send a damaged copy. `PieceHandover` has the homes search for another one (rule U2).
         let is_damaged = (step.chunks().pieces()).is_damaged(PieceId::of_copy(chunk.header.partition, chunk.header.id));
         let needs_homes = |placement: Placement<'_>| {

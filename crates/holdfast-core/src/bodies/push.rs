@@ -14,7 +14,6 @@ use crate::replica::step::{About, Step};
 use crate::types::erasure::{Piece, WHOLE_CHUNK};
 use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::storage::{ChunkHeader, ReadError, StoredPiece};
-use crate::wire::LEVEL_OF_0_5;
 use crate::wire::link::TRANSIT_US_MAX;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest, WantedPiece};
@@ -73,9 +72,8 @@ impl PushChunk {
 
     /// Asks a distant home to fetch the chunk itself, and sends the chunk's bytes to any other home.
     pub(crate) fn offer(&self, step: &mut ReplicaStep<'_>, op: OpId, home: NodeId) {
-        let may_fetch = step.is_far(home) && step.membership().is_known_to_have(home, LEVEL_OF_0_5);
         match &self.offered {
-            Some(held) if may_fetch && self.body.is_some() => {
+            Some(held) if step.is_far(home) && self.body.is_some() => {
                 let wanted = WantedPiece::of(&self.header, Piece::Copy);
                 step.ask_about_piece(home, op, PieceRequest::Make(wanted, held.clone()));
             }

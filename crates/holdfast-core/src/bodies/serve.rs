@@ -13,7 +13,6 @@ use crate::replica::step::Step;
 use crate::types::damage::REFILLING_KEY;
 use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::storage::{Batch, Space, WriteSeq};
-use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::piece_message::{HeldPieces, PieceReply, PieceRequest};
@@ -135,12 +134,6 @@ fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<
     let mut draining = layout.with_role(MemberRole::Leaving);
     draining.retain(|node| !layout.is_spare_or_drained_spare(*node));
     let holders = layout.serving().map(|member| member.id).chain(draining);
-    // Do not wait for a member before 0.4.0, which reports its comparisons only in a cluster with erasure codes.
-    let never_reports = |node| {
-        let facts = step.membership().gossip.facts_of(node);
-        !step.layout().handles_pieces() && facts.is_some_and(|facts| facts.format_level < LEVEL_OF_0_4)
-    };
-    let is_done = |node: &NodeId| *node == step.me() || members.contains(node) || never_reports(*node);
-    let awaited = holders.filter(|node| !is_done(node));
+    let awaited = holders.filter(|node| *node != step.me() && !members.contains(node));
     awaited.min_by_key(|node| step.is_up(*node))
 }

@@ -198,7 +198,7 @@ impl WriteStripeOp {
     /// Chooses a stand-in outside the stripe: in the zone, and then on the host, with the fewest of its fragments.
     fn next_stand_in(&self, step: &ReplicaStep<'_>) -> Option<NodeId> {
         let layout = step.layout();
-        // Use stand-ins only if the default N was raised to 5: below format level 7, members would not list the stray.
+        // Only a raised default needs the whole stripe, so other writes do without stand-ins (rule T3).
         if !layout.has_raised_default() || !self.write.settings.sloppy {
             return None;
         }

@@ -40,8 +40,8 @@ use crate::types::storage::WriteSeq;
 use crate::wire::fault::{unavailable_write, unchanged, unknown, write_fault};
 use crate::wire::message::Refusal;
 use crate::wire::request::{
-    AUDIT_READ, ClientRequest, Get, LAST_RESORT_READ, List, Put, PutValue, Request, SALVAGE_READ, UploadStep,
-    WriteFault,
+    AUDIT_READ, Answer, ClientRequest, Get, LAST_RESORT_READ, List, Put, PutValue, ReadFault, Request, SALVAGE_READ,
+    UploadStep, WriteFault,
 };
 
 impl CoordinatorStep<'_> {
@@ -64,7 +64,8 @@ impl CoordinatorStep<'_> {
             }
             self.restrict_copy(put);
         }
-        if let Some(refusal) = refusal_by_half(self, &mut request.what) {
+        let refusal = self.refusal_beside_older_members(&request.what);
+        if let Some(refusal) = refusal.or_else(|| refusal_by_half(self, &mut request.what)) {
             return origin.answer(self, refusal);
         }
         let deadline_ms = request.deadline_ms;
@@ -126,6 +127,22 @@ impl CoordinatorStep<'_> {
                 let op = CountOp::new(self, origin, deadline_ms, settings);
                 self.spawned.push(Box::new(op));
             }
+        }
+    }
+
+    /// Refuses requests while a member of a refused release runs (rule L8). It and this node cannot ask each other for
+    /// hints, so each would miss the other's writes. The registry has no hints, and the status needs to read it.
+    fn refusal_beside_older_members(&self, request: &Request) -> Option<Answer> {
+        let (needed, reached, down) = (1, 0, self.membership().older_members.clone());
+        match request {
+            _ if down.is_empty() => None,
+            Request::Get(Get { settings, .. }) | Request::List(List { settings, .. })
+                if settings.id == SYSTEM_BUCKET =>
+            {
+                None
+            }
+            _ if request.is_read() => Some(Answer::ReadFailed(ReadFault::Unavailable { needed, reached, down })),
+            _ => Some(unchanged(WriteFault::Unavailable { needed, reached, down })),
         }
     }
 
@@ -317,7 +334,7 @@ impl CoordinatorStep<'_> {
     fn begin_loaded_put(&mut self, incoming: IncomingPut) {
         let (buckets, settings) = (self.buckets(), &incoming.put.settings);
         let mut allowed = buckets.refuse_if_versioning_changed(settings.id, settings.version);
-        // Refuse clients' writes to a replica: after a demotion, a 0.3.0 gateway retries with new settings (rule M14).
+        // Refuse clients' writes to a replica, also a retry that brings the settings after a demotion (rule M14).
         if settings.import == ImportState::Replica && incoming.put.is_by_client() {
             allowed = Err(Refusal::SettingsChanged);
         }

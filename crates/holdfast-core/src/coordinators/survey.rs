@@ -20,7 +20,6 @@ use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{Vote, majority};
-use crate::wire::LEVEL_OF_0_4;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::ReadFault;
@@ -28,8 +27,8 @@ use crate::wire::request::ReadFault;
 /// The members' replies to a survey of their hints.
 pub(super) struct HintSurvey {
     pub(super) roll: RollCall,
-    /// Each member's report of which members it has seen down. Omits spares; `None` for a release before 0.4.0.
-    answers: BTreeMap<NodeId, Option<Testimony>>,
+    /// Each member's report of which members it has seen down. Omits spares.
+    answers: BTreeMap<NodeId, Testimony>,
     holders: BTreeSet<(Partition, NodeId)>,
 }
 
@@ -42,18 +41,18 @@ impl HintSurvey {
         self.has_answered(node) && !self.holds_hints(node, partition)
     }
 
-    /// A member's report of its hints and of the outages it has seen. `None`: it is silent, or older than 0.4.0.
+    /// A member's report of its hints and of the outages it has seen. `None`: it is silent, or a spare.
     pub(super) fn testimony_of(&self, node: NodeId) -> Option<&Testimony> {
-        self.answers.get(&node)?.as_ref()
+        self.answers.get(&node)
     }
 
     /// The highest tick that any former home has reported for the get's key.
     pub(super) fn former_tick(&self) -> Tick {
-        let ticks = self.answers.values().flatten().map(|testimony| testimony.former_tick);
+        let ticks = self.answers.values().map(|testimony| testimony.former_tick);
         ticks.max().unwrap_or_default()
     }
 
-    pub(super) fn has_answered(&self, node: NodeId) -> bool {
+    fn has_answered(&self, node: NodeId) -> bool {
         self.answers.contains_key(&node)
     }
 
@@ -129,10 +128,8 @@ impl HintSurvey {
         let is_vouched_for = |silent: &NodeId| {
             self.answers.iter().any(|(node, testimony)| {
                 let is_home = heard_homes.contains(node);
-                testimony.as_ref().map_or(is_home, |testimony| {
-                    let saw_absence = heard_homes.iter().any(|home| testimony.seen_leaving.contains(home));
-                    testimony.compared.contains(silent) && (is_home || saw_absence && silent_others.is_empty())
-                })
+                let saw_absence = heard_homes.iter().any(|home| testimony.seen_leaving.contains(home));
+                testimony.compared.contains(silent) && (is_home || saw_absence && silent_others.is_empty())
             })
         };
         let unknown_count = silent_homes.iter().filter(|home| !is_vouched_for(home)).count();
@@ -183,12 +180,7 @@ impl HintSurveyOp {
 
     fn ask(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         for node in self.pending.iter().flat_map(|(survey, _)| &survey.roll.waiting) {
-            let facts = step.membership().gossip.facts_of(*node);
-            let ask = if facts.is_some_and(|facts| facts.format_level < LEVEL_OF_0_4) {
-                GcRequest::Hints(self.partitions.clone())
-            } else {
-                GcRequest::Testimony(self.partitions.clone(), self.place.clone())
-            };
+            let ask = GcRequest::Testimony(self.partitions.clone(), self.place.clone());
             step.send(*node, Message::GcRequest { op: self.id, ask }, About::default());
         }
         self.advance(step)
@@ -216,13 +208,8 @@ impl Operation<CoordinatorLayer> for HintSurveyOp {
         let (Some((survey, _)), Message::GcReply { result, .. }) = (&mut self.pending, message) else {
             return self.advance(step);
         };
-        let answer = match result {
-            Ok(GcReply::Hints(held)) => Some((held, None)),
-            Ok(GcReply::Testimony(held, testimony)) => Some((held, Some(testimony))),
-            _ => None,
-        };
-        if survey.roll.note(from, answer.is_some())
-            && let Some((held, testimony)) = answer
+        if survey.roll.note(from, matches!(result, Ok(GcReply::Testimony(..))))
+            && let Ok(GcReply::Testimony(held, testimony)) = result
         {
             let hinted = held.partitions.into_iter().filter(|(_, holds, _)| *holds);
             survey.holders.extend(hinted.map(|(partition, ..)| (partition, from)));

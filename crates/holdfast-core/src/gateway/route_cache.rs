@@ -41,7 +41,7 @@ impl RouteCache {
     }
 
     /// Whether all cached routes have the same third node, as they do beside a witness (rule W1). Routes do not name the
-    /// witness, so that gateways of earlier releases can read them. A wrong guess only leaves one home out of the turns.
+    /// witness. A wrong guess only leaves one home out of the turns.
     pub(super) fn suggests_witness(&self) -> bool {
         let mut thirds = self.routes.values().map(|(_, nodes)| nodes.get(COPIES_BESIDE_WITNESS));
         let first = thirds.next().flatten();

@@ -18,13 +18,10 @@ use crate::types::ids::{Dot, NodeId};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
-use crate::wire::LEVEL_OF_0_5;
 
-/// Whether garbage can be collected without absent members: all members implement rule X1, and a majority is up. A
-/// member of release 0.4.0 does not report which siblings it holds outside its records.
+/// Whether garbage can be collected without absent members, which needs a majority that is up (rule X1).
 pub(crate) fn can_free_without_all(layout: &Layout, membership: &Membership) -> bool {
-    membership.are_all_known_to_have(layout, LEVEL_OF_0_5)
-        && layout.has_voter_majority(|voter| membership.is_up(*voter))
+    layout.has_voter_majority(|voter| membership.is_up(*voter))
 }
 
 /// An overwritten or deleted sibling whose body is being collected.

@@ -37,7 +37,6 @@ use crate::types::storage::{Space, StoredChunk};
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
-use crate::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5};
 
 /// The most chunk headers that the sweep for unreferenced chunks reads between two pauses.
 const HEADERS_AT_ONCE: usize = 128;
@@ -80,9 +79,7 @@ fn has_passed(step: &GcStep<'_>) -> impl Fn(&GcStep<'_>, u64) -> bool + use<> {
 fn first_home(step: &GcStep<'_>, place: &Place) -> Option<NodeId> {
     let can_answer = |home: &NodeId| {
         let facts = step.membership().gossip.facts_of(*home);
-        step.is_up(*home)
-            && step.membership().is_known_to_have(*home, LEVEL_OF_0_4)
-            && facts.is_none_or(|facts| facts.trust == Trust::Sound)
+        step.is_up(*home) && facts.is_none_or(|facts| facts.trust == Trust::Sound)
     };
     homes_to_ask(step, place).into_iter().find(can_answer)
 }
@@ -211,13 +208,10 @@ impl SweepOp {
 
     fn add_to_batch(&mut self, step: &mut GcStep<'_>, chunks: Vec<StoredChunk>) {
         let has_passed = has_passed(step);
-        // Without codes, a home of release 0.4.0 confirms a damaged copy, so a stand-in would drop its good one (rule E6).
-        let are_upgraded = step.membership().are_all_known_to_have(step.layout(), LEVEL_OF_0_5);
-        let may_list_strays = step.layout().handles_pieces() || are_upgraded;
         for StoredChunk { header, pieces } in chunks {
             let (partition, id, deadline_ms) = (header.partition, header.id, header.commit_deadline_ms);
             // While a partition's pieces are moving, the sweep leaves its strays to the handover.
-            let lists_strays = may_list_strays && !are_pieces_moving(step.layout(), partition);
+            let lists_strays = !are_pieces_moving(step.layout(), partition);
             for stored in pieces.iter().filter(|_| lists_strays) {
                 note_if_stray(step.replica_mut(), &header, stored.piece);
             }

@@ -288,6 +288,10 @@ impl Gossip {
         }
     }
 
+    pub(crate) fn set_format_level(&mut self, level: u16) {
+        self.facts.change(self.me, |facts| facts.format_level = level);
+    }
+
     /// Gossips whether this node's disk can be trusted.
     pub(crate) fn set_trust(&mut self, trust: Trust) {
         self.facts.change(self.me, |facts| facts.trust = trust);

@@ -94,8 +94,6 @@ pub enum LayoutRefusal {
     IsDown(NodeId),
     /// A member that should be removed is up, and can be drained instead.
     IsUp(NodeId),
-    /// This member runs a release that could not read the next layout, or its release is unknown.
-    NeedsUpgrade(NodeId),
     /// A majority can vote, so there is no reason to force a layout.
     HasMajority,
     /// No majority of the members has voted for the change, so the layout stays as it is.
@@ -157,8 +155,7 @@ impl Layout {
         for edit in &change.edits {
             next.edit(edit, self.old.as_ref(), &mut old.changing_copies, facts)?;
         }
-        let may_list = |node: &NodeId| old.recalled.contains(node) || !facts.has_earlier_release;
-        let former = (self.chunk_holders()).filter(|node| self.is_moving_chunks() && may_list(node));
+        let former = self.chunk_holders().filter(|_| self.is_moving_chunks());
         let is_recalled = |node: &NodeId| next.is_serving(*node) && !old.lists[0].contains(node);
         old.recalled = former.filter(is_recalled).collect();
         // Refilling and damaged members count as lost only if this change removes one, or they would block all edits.

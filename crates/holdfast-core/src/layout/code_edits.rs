@@ -34,8 +34,6 @@ pub struct CodeFacts {
     pub returned: BTreeSet<NodeId>,
     /// Whether some member holds hints. A write that was acknowledged in a single zone always leaves one (rule Z2).
     pub has_hints: bool,
-    /// Whether some member may lack format level 8, in which case the layout must not list recalled members.
-    pub has_earlier_release: bool,
     pub planted: Option<Planted>,
 }
 

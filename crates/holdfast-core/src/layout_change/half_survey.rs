@@ -15,7 +15,6 @@ use crate::replica::parts::Parts;
 use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
-use crate::wire::LEVEL_OF_0_4;
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
@@ -46,11 +45,8 @@ impl HalfSurveyOp {
             return;
         };
         let members = layout.members().iter().map(|member| member.id);
-        let up = members.filter(|node| step.is_up(*node));
-        if !(up.clone()).all(|node| step.membership().is_known_to_have(node, LEVEL_OF_0_4)) {
-            return;
-        }
-        let awaited = up
+        let awaited = members
+            .filter(|node| step.is_up(*node))
             .filter(|node| layout.is_serving(*node) || layout.voters().any(|voter| voter == *node))
             .collect();
         let op = Self {

@@ -13,7 +13,6 @@ use crate::layout_change::{AutopilotObstacle, ChooseOp, LayoutStep};
 use crate::membership::Membership;
 use crate::replica::step::Step;
 use crate::types::member::facts::Trust;
-use crate::wire::LEVEL_OF_0_4;
 use crate::wire::effect::{Effect, Notice};
 
 /// The layout that a forced change would give. The caller has checked that no majority can vote.
@@ -26,12 +25,8 @@ pub(super) fn plan_forced(
 ) -> Result<Layout, LayoutRefusal> {
     let Some(random) = change.force.filter(|_| change.is_take_over()) else {
         let mut next = layout.changed_with(change, quorums, facts)?;
-        let can_read_eras = |member: &Member| {
-            next.role(member.id) == Some(MemberRole::Gone) || membership.is_known_to_have(member.id, LEVEL_OF_0_4)
-        };
-        // Only single machines begin to record their forced layouts, because only a launcher checks for forks. Other
-        // clusters keep a format that their removed members can read.
-        if layout.lists_eras() || layout.is_single_machine() && next.members().iter().all(can_read_eras) {
+        // Only single machines begin to record their forced layouts, because only a launcher checks for forks.
+        if layout.lists_eras() || layout.is_single_machine() {
             next.list_era_of(layout);
         }
         return Ok(next);

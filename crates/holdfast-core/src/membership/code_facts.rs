@@ -7,7 +7,6 @@ use crate::membership::Membership;
 use crate::registry::Registry;
 use crate::types::member::facts::{Hinted, Trust};
 use crate::types::planted::Planted;
-use crate::wire::LEVEL_OF_0_5;
 
 pub(crate) fn code_facts(
     layout: &Layout,
@@ -29,7 +28,6 @@ pub(crate) fn code_facts(
     }
     for node in layout.members().iter().map(|member| member.id) {
         let told = membership.gossip.facts_of(node);
-        facts.has_earlier_release |= !membership.is_known_to_have(node, LEVEL_OF_0_5);
         let has_hints = told.is_some_and(|told| told.hinted != Hinted::of(&[]));
         facts.has_hints |= has_hints;
         // A member with hints that is no old home counts as holding strays: a joining member is a stand-in, and keeps

@@ -1,9 +1,7 @@
-//! Remembers each member's format level, even if the member has been down since this node started (rule L8).
+//! Remembers each member's format level, and watches for running members whose release this node refuses (rule L8).
 //!
 //! Gossip forgets a dead member's level when all others restart. Features that need the level on all members would then
 //! stay unavailable until its removal, against rule T1. So each node stores the levels that it has seen.
-//!
-//! A member whose level was never seen counts as lacking the levels of 0.4.0 and later, as it may return with 0.3.0.
 //!
 //! **Weak**: a member may be downgraded while it is down. Going back to an older release is not supported.
 
@@ -13,10 +11,12 @@ use alloc::vec::Vec;
 use crate::layout::Layout;
 use crate::membership::Membership;
 use crate::types::ids::NodeId;
-use crate::types::member::facts::PieceFacts;
+use crate::types::member::state::MemberState;
 use crate::types::storage::{Batch, Space, Storage};
+use crate::types::time::Now;
+use crate::wire::PEER_LEVEL_MIN;
+use crate::wire::effect::{Effect, Notice};
 use crate::wire::format::rows::{decode, encode};
-use crate::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5};
 
 const LEVELS_KEY: &[u8] = b"format-levels";
 
@@ -38,29 +38,23 @@ impl Membership {
         node == self.me || self.level_of(node) >= Some(level.into())
     }
 
-    /// Whether every member of the layout was last seen with this format level, or a later one.
-    pub(crate) fn are_all_known_to_have(&self, layout: &Layout, level: u16) -> bool {
-        (layout.members().iter()).all(|member| self.is_known_to_have(member.id, level))
-    }
-
-    /// Whether the last known format level of `node` is below `level`. False if its level is unknown.
-    pub(crate) fn is_known_to_lack(&self, node: NodeId, level: u16) -> bool {
-        node != self.me && self.level_of(node).is_some_and(|known| known < level.into())
-    }
-
-    /// Gossips the facts about this node's pieces, in a form that all members can read. An earlier release drops a
-    /// datagram with a flag that it does not know.
-    ///
-    /// A member whose format level is unknown does not count as an earlier release, or each spare that joins would
-    /// raise the budget for a moment. Its first datagram reports its level.
-    pub(crate) fn gossip_piece_facts(&mut self, layout: &Layout, mut facts: PieceFacts) {
-        let is_lacked = |level| (layout.members().iter()).any(|member| self.is_known_to_lack(member.id, level));
-        // Reports damage as refilling to release 0.4.0, so that its autopilot counts this member as a loss (rule R5).
-        if facts.is_damaged && is_lacked(LEVEL_OF_0_5) {
-            (facts.is_damaged, facts.is_refilling) = (false, true);
+    /// Updates [`Self::older_members`], and reports a change. A stored level does not count, because that member may
+    /// have been upgraded since.
+    pub(crate) fn judge_older_members(&mut self, now: Now, layout: &Layout, effects: &mut Vec<Effect>) {
+        let is_older = |node: &NodeId| {
+            !self.is_known_to_have(*node, PEER_LEVEL_MIN)
+                && self.gossip.facts_of(*node).is_some()
+                && !self.is_connected(*node)
+                && matches!(
+                    self.gossip.state_of(now, *node, false),
+                    MemberState::Up | MemberState::Suspect
+                )
+        };
+        let older = Vec::from_iter(layout.members().iter().map(|member| member.id).filter(is_older));
+        if older != self.older_members {
+            effects.push(Effect::Notice(Notice::OlderMembers(older.clone())));
+            self.older_members = older;
         }
-        facts.is_refilling = facts.is_refilling && (layout.handles_pieces() || !is_lacked(LEVEL_OF_0_4));
-        self.gossip.set_piece_facts(facts);
     }
 
     /// Whether `node` is a spare that has joined, but that gossip has never reported as running.

@@ -40,6 +40,8 @@ pub(crate) struct Membership {
     /// Members that this node has a connection to.
     connected: BTreeSet<NodeId>,
     stored_levels: BTreeMap<NodeId, u64>,
+    /// The members that gossip shows as running a release below [`crate::wire::PEER_LEVEL_MIN`].
+    pub(crate) older_members: Vec<NodeId>,
     /// See [`crate::layout::CodeFacts::returned`].
     pub(crate) returned: BTreeSet<NodeId>,
     unresponsive: UnresponsivePeers,
@@ -60,6 +62,7 @@ impl Membership {
             chord: ChordNode::new(config.node, members),
             connected: BTreeSet::new(),
             stored_levels: levels::stored_levels(storage),
+            older_members: Vec::new(),
             returned: returned::stored_returned(storage, config.layout.stamp()),
             unresponsive: UnresponsivePeers::default(),
             links: Links::default(),

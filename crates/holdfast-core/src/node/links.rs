@@ -3,7 +3,6 @@
 use super::{Node, NodeDispatch};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
-use crate::wire::LEVEL_OF_0_5;
 use crate::wire::effect::Effect;
 use crate::wire::link::{LinkReport, Transfer};
 use crate::wire::message::OpId;
@@ -21,9 +20,7 @@ impl NodeDispatch<'_> {
     pub(super) fn take_link_report(&mut self, node: NodeId, report: LinkReport) {
         let io = self.step.io_mut();
         for transfer in io.membership.links.take_report(node, report, io.now.mono_us) {
-            if let Transfer::Reply(op) = transfer
-                && self.step.membership().is_known_to_have(node, LEVEL_OF_0_5)
-            {
+            if let Transfer::Reply(op) = transfer {
                 self.step.reply_about_piece(node, op, PieceReply::InTransit);
             }
         }

@@ -46,6 +46,17 @@ impl Node {
         members.map(view).collect()
     }
 
+    /// The running members whose release is too old to connect. This node refuses requests beside them (rule L8).
+    #[must_use]
+    pub fn older_members(&self) -> &[NodeId] {
+        &self.membership.older_members
+    }
+
+    /// For tests: gossips the format level of another release.
+    pub fn pretend_format_level(&mut self, level: u16) {
+        self.membership.gossip.set_format_level(level);
+    }
+
     /// What a member last gossiped about itself. The member may be this node.
     #[must_use]
     pub fn facts_of(&self, node: NodeId) -> Option<&NodeFacts> {
@@ -150,6 +161,7 @@ impl NodeDispatch<'_> {
         let io = self.step.io_mut();
         io.membership.received_from(io.now, from);
         io.pass_to_gossip(from, bytes);
+        io.membership.judge_older_members(io.now, &io.config.layout, io.effects);
         self.step.anti_entropy_mut().gc_mut().member_heard(from);
         self.step.disk_mut().note_bounds();
         self.send_layout_if_behind(from);
@@ -161,6 +173,9 @@ impl NodeDispatch<'_> {
         self.step.anti_entropy_mut().catch_up_after_full_disk();
         let io = self.step.io_mut();
         io.membership.gossip.timer(io.clock, io.effects);
+        if !io.membership.older_members.is_empty() {
+            io.membership.judge_older_members(io.now, &io.config.layout, io.effects);
+        }
         self.apply_gossip_verdicts();
         let io = self.step.io_mut();
         io.membership.chord_timer(io.now, io.effects);

@@ -205,7 +205,7 @@ impl Node {
         dispatch.step.anti_entropy_mut().judge_damage();
         drop(dispatch);
         let facts = self.replica.chunks().pieces().facts(self.anti_entropy.is_damaged());
-        self.membership.gossip_piece_facts(&self.config.layout, facts);
+        self.membership.gossip.set_piece_facts(facts);
         self.operations.collections = self.gc.collections();
     }
 

@@ -37,7 +37,7 @@ impl Node {
         let seq = storage.write(batch);
         let mut membership = Membership::new(&config, gossip, storage);
         let facts = replica.chunks().pieces().facts(anti_entropy.is_damaged());
-        membership.gossip_piece_facts(&config.layout, facts);
+        membership.gossip.set_piece_facts(facts);
         Ok((
             Self {
                 config,

@@ -5,8 +5,6 @@
 //! `chunk.rs` which pieces are wanted, and `supply.rs` stores those. The last two count pieces with `census.rs`.
 //! `earlier.rs` decides which object may replace one whose data are lost.
 //! `inventory.rs` says what a node will serve from the rows of one store.
-//!
-//! Every request to a member is one that release 0.4.0 answers, so a salvage needs no format level.
 
 mod census;
 mod chunk;

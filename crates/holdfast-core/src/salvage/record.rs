@@ -290,8 +290,8 @@ impl RecordTask {
     }
 }
 
-/// Interprets a member's reply about a salvaged key. A release before 0.5.0 answers as to any read, so its disk counts
-/// as old as the cluster, and as having logged no erasures.
+/// Interprets a member's reply about a salvaged key. Release 0.5.0 answers [`PAST_DAMAGE`] as any read, so its disk
+/// then counts as old as the cluster, and as having logged no erasures.
 fn recollection_in(result: ReadResult) -> Recollection {
     let record = match result {
         ReadResult::Recalled(recollection) => return *recollection,

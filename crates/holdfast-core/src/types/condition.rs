@@ -20,7 +20,7 @@ pub struct WriteCondition {
     /// Whether the bucket shows siblings to its clients. If so, a key with several siblings matches no condition on its
     /// ETag, size or date.
     pub shows_siblings: bool,
-    /// Requires this total of amendments over the object's siblings (rule V9). Members below level 7 cannot read it.
+    /// Requires this total of amendments over the object's siblings (rule V9).
     pub amendments: Option<u64>,
 }
 

@@ -7,7 +7,7 @@
 
 use crate::types::ids::RequestId;
 
-/// The request id in the header of a message of background work. Earlier releases ignore it.
+/// The request id in the header of a message of background work.
 const BACKGROUND_REQUEST: RequestId = RequestId(u128::MAX - 2);
 
 /// The ratio of clients' disk time to that of all background work, while clients wait for a disk.

@@ -96,20 +96,19 @@ pub enum GcRequest {
     /// Asks which of the listed parts a sibling or an open upload on the member's disk refers to.
     Named(Vec<(Place, PartId)>),
     /// Asks which of the listed parts a sibling refers to, so that the member will note them as garbage when it drops
-    /// that sibling. [`GcReply::Named`] answers. It needs format level 7.
+    /// that sibling. [`GcReply::Named`] answers.
     Committed(Vec<(Place, PartId)>),
     /// Asks whether the member holds hints for the listed partitions.
     Hints(Vec<Partition>),
     /// Like [`Self::Hints`], but sent by a read, which also wants the member's [`Testimony`] (rule Q6). A get adds the
-    /// place of its record. It needs format level 7.
+    /// place of its record.
     Testimony(Vec<Partition>, Option<Box<Place>>),
     /// Asks whether the member objects to removing the listed bodies while the listed members are absent and hints
-    /// exist. [`GcReply::Otherwise`] lists the objections. It needs format level 8.
+    /// exist. [`GcReply::Otherwise`] lists the objections.
     Replaced(Vec<AbsentMember>, Vec<ReplacedBody>),
-    /// Asks whether a comparison would show all siblings that the member holds. It needs format level 8.
+    /// Asks whether a comparison would show all siblings that the member holds.
     Comparable,
-    /// Announces the completion, perhaps repeated, of an upload that was created at this time, in Unix milliseconds. It
-    /// needs format level 8.
+    /// Announces the completion, perhaps repeated, of an upload that was created at this time, in Unix milliseconds.
     Completing(u64),
     /// Asks whether the member holds exactly the listed tombstones.
     Tombstones(Vec<Tombstone>),

@@ -93,6 +93,8 @@ pub enum Notice {
     BeyondRepair(ObjectKey),
     /// No home could repair a damaged record, so this node took the copy of a member that hands over (rule U2).
     RecordTakenFromFormerHome(ObjectKey),
+    /// These running members are too old to connect, so this node refuses requests. Empty: it serves again (rule L8).
+    OlderMembers(Vec<NodeId>),
     /// A deletion failed its last safety check, so the data stay. `key` is that of the row or chunk on disk.
     DeletionRefused {
         check: DeletionCheck,

@@ -366,7 +366,7 @@ pub enum ReadResult {
     Copy(RecordCopy),
     Versions(VersionsHeld),
     /// What the member remembers of the key. Only a read with the id [`RECALL_READ`](crate::wire::request::RECALL_READ)
-    /// gets this answer, so earlier releases never receive it.
+    /// gets this answer.
     Recalled(Box<Recollection>),
 }
 

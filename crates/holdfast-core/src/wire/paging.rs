@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 
-use crate::wire::request::{List, ListOutcome, ListScope, Listed, PageEntry};
+use crate::wire::request::{List, ListOutcome, Listed, PageEntry};
 
 /// A key's *group*, which is S3's common prefix: the key up to and including the first delimiter after the prefix.
 pub(crate) fn group_of<'a>(key: &'a str, prefix: &str, delimiter: &str) -> Option<&'a str> {
@@ -37,16 +37,6 @@ impl List {
         let mut group = group_of(key, &self.prefix, &self.delimiter)?.chars();
         let preceding = char::from_u32(u32::from(group.next_back()?).checked_sub(1)?)?;
         Some(format!("{}{preceding}{}", group.as_str(), char::MAX))
-    }
-
-    /// Rewrites the listing request for a node below format level 7, which does not know [`ListScope`].
-    pub fn drop_scope(&mut self) {
-        if self.scope.resumes_group
-            && let Some(marker) = self.marker_before_group(&self.after)
-        {
-            self.after = marker;
-        }
-        self.scope = ListScope::default();
     }
 }
 

@@ -1,5 +1,4 @@
-//! What members say to each other about the pieces of coded chunks (rules E3 to E8). All of it is of format
-//! level 6, and is sent only in a cluster whose layout has had a code, or to members that are known to have that level.
+//! What members say to each other about the pieces of coded chunks (rules E3 to E8).
 
 use alloc::vec::Vec;
 
@@ -69,7 +68,7 @@ pub enum PieceReply {
     /// For each piece of the request, the digest of its checksums if the member confirms the piece.
     Confirmed(Vec<Option<ChecksumsDigest>>),
     Made(ChunkId, MakeOutcome),
-    /// The answer to a read is still in transit on a slow link (rule Z1). Members below level 8 cannot decode this.
+    /// The answer to a read is still in transit on a slow link (rule Z1).
     InTransit,
 }
 

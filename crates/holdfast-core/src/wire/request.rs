@@ -47,19 +47,19 @@ pub enum Request {
 }
 
 /// The request id that makes a whole read a *salvage read* (rule M11): members answer it even if they abstain, and it
-/// needs no home. Other reads have no id, and releases before 0.4.0 ignore this one, so it needs no format level.
+/// needs no home. Other reads have no id.
 pub const SALVAGE_READ: RequestId = RequestId(u128::MAX);
 
 /// The request id of the whole read before the first lock of a null version (rule V8). A member answers it only if it
-/// will refuse every write with earlier settings. Releases below format level 7 ignore it.
+/// will refuse every write with earlier settings.
 pub(crate) const LOCK_READ: RequestId = RequestId(u128::MAX - 1);
 
 /// The request id of the read by which a salvage asks what a member remembers of a key (rule R6). The answer is
-/// [`ReadResult::Recalled`](crate::wire::message::ReadResult::Recalled). Releases before 0.5.0 ignore the id.
+/// [`ReadResult::Recalled`](crate::wire::message::ReadResult::Recalled).
 pub const RECALL_READ: RequestId = RequestId(u128::MAX - 4);
 
 /// The request id that marks the retry of a failed chunk read, and its messages. Members then also offer the pieces on
-/// the read-only disks of their hosts (rule R6). Releases before 0.5.0 ignore it.
+/// the read-only disks of their hosts (rule R6).
 pub const LAST_RESORT_READ: RequestId = RequestId(u128::MAX - 3);
 
 /// The request id that makes a whole get an *audit read* (rule U1), which fails with [`ReadFault::Lost`] if no member
@@ -128,7 +128,6 @@ impl Put {
     }
 
     /// Whether this is a lifecycle write that replaces the null version's siblings which its context covers (rule D6).
-    /// Release 0.3.0 ignores the context of a delete marker, and keeps the null version below it.
     pub(crate) const fn expires_null(&self) -> bool {
         match self.value {
             PutValue::Expiry => true,
@@ -254,7 +253,7 @@ pub struct List {
     pub scope: ListScope,
 }
 
-/// Limits the work of one listing. The default is a full page of the whole bucket; all else needs format level 7.
+/// Limits the work of one listing. The default is a full page of the whole bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ListScope {
     /// Restricts the listing to the keys of this index shard.

@@ -153,6 +153,7 @@ impl World {
             | Notice::TakeOverRefused(_)
             | Notice::OldRecordsDelayed(_)
             | Notice::GivingUpRefused
+            | Notice::OlderMembers(_)
             | Notice::OldRowsNeedSalvage
             | Notice::BeyondRepair(_)
             | Notice::RecordTakenFromFormerHome(_) => {}

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_core::layout::LayoutEdit::{Join, Remove, Tune};
-use holdfast_core::layout::{Layout, LayoutRefusal, Member};
-use holdfast_core::types::ids::NodeId;
+use holdfast_core::layout::LayoutEdit::Remove;
+use holdfast_core::layout::{Layout, Member};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::{
     Answer, Get, List, Listed, ReadFault, Request, StateChange, WantedBodies, WriteChunk, WriteError, WriteFault,
@@ -220,31 +219,6 @@ fn all_disks_of_a_lost_host_are_removed_without_giving_anything_up() {
     cluster.pass_ms(60_000);
     assert_eq!(members(&cluster, 0), [0, 1, 2, 3]);
     assert!(names.iter().all(|name| exists(&mut cluster, 0, name)));
-}
-
-/// A member that was never seen may return with release 0.3.0, but not with an earlier one.
-#[test]
-fn a_member_of_unknown_release_blocks_only_layouts_that_the_oldest_peer_cannot_read() {
-    let mut cluster = SmallCluster::new(3);
-    let limit_uplink = |cluster: &mut SmallCluster| {
-        let mut settings = cluster.nodes[0].0.layout().settings();
-        settings.zones.uplink_bytes_per_s = 1 << 20;
-        cluster.change(0, edits(&[Tune(settings)]))
-    };
-    let never_started = Join(member(4), String::new());
-    cluster.change(0, edits(&[never_started])).expect("joins");
-    let to_disks = cluster.nodes[0].0.layout().change_to_disks().expect("not disks yet");
-    cluster.change(0, to_disks).expect("every peer reads that layout");
-    assert_eq!(limit_uplink(&mut cluster), Err(LayoutRefusal::NeedsUpgrade(NodeId(4))));
-    cluster.change(0, edits(&[Remove(NodeId(4))])).expect("removed");
-    limit_uplink(&mut cluster).expect("all are known");
-    cluster.pass_ms(1_000);
-    assert!(
-        cluster
-            .nodes
-            .iter()
-            .all(|(node, _)| node.layout().settings().members_are_disks)
-    );
 }
 
 /// The stand-in of one home avoided a slow disk, and took the only host that was left for another home. The write was

@@ -24,6 +24,7 @@ mod lost_disk;
 mod member_races;
 mod members;
 mod old_disks;
+mod older_members;
 mod one_key;
 mod only_copy;
 mod outdated_homes;

@@ -12,7 +12,6 @@ use crate::replica::step::Step;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, SEGMENT_ROWS_MAX, together};
 use crate::types::ids::NodeId;
 use crate::types::place::after_key;
-use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, RangeRows, Refusal};
 
@@ -145,12 +144,7 @@ pub(crate) fn serve_compare(
 /// Answers a comparison for the start of a range, whose chunk fingerprints are known. The peer would time out before a
 /// long range is read, so the rest is marked as unknown, which makes the peer ask again.
 fn split_at_unread(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Comparison> {
-    let mut unread = *segments_to_read(step, peer, range, true).first()?;
-    // Split only between partitions for a peer before 0.4.0, which would reread a partition's rest after each split.
-    if !step.membership().is_known_to_have(peer, LEVEL_OF_0_4) {
-        unread.after = None;
-    }
-    let end = unread.start_key();
+    let end = segments_to_read(step, peer, range, true).first()?.start_key();
     let read = (end > range.from).then(|| KeyRange::new(range.from.clone(), end))?;
     let sum = known_shared_chunks(step, peer, &read).unwrap_or(Fingerprint::UNKNOWN);
     Some(Comparison::Pieces(alloc::vec![

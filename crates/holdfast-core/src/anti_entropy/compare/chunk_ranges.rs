@@ -9,7 +9,6 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::Partition;
-use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::operation::Progress;
 
@@ -46,16 +45,9 @@ impl CompareOp {
         let first = self.partition;
         let end = (step.layout().partition_count() as u16).min(first.saturating_add(PARTITIONS_PER_QUESTION));
         let reading = self.read_chunk_sums(step, &range_of(first, end));
-        // A peer before 0.4.0 may read all chunks of a request in one step, so it gets smaller ranges.
-        let keeps_sums = step.membership().is_known_to_have(self.peer, LEVEL_OF_0_4);
-        let count_max = if keeps_sums {
-            CHUNKS_PER_QUESTION
-        } else {
-            CHUNKS_PER_STEP as u64
-        };
         let (may_share, mut count) = (may_share_chunks(step.replica(), self.peer), 0_u64);
         // Do not advance while a load is pending, because a resumed operation must ask for the same load again.
-        while step.io().awaited.is_none() && count < count_max && self.partition < end {
+        while step.io().awaited.is_none() && count < CHUNKS_PER_QUESTION && self.partition < end {
             let partition = Partition(self.partition);
             if may_share(&partition) {
                 let segments = || step.chunks().segments_in(ChunkSpan::whole(partition));

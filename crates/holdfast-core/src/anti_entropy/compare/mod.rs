@@ -34,7 +34,6 @@ use crate::types::fingerprint::{Fingerprint, KeyRange};
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::NodeId;
 use crate::types::storage::{ReadError, Space};
-use crate::wire::LEVEL_OF_0_4;
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, Message, MultipartRange, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
@@ -432,11 +431,9 @@ impl CompareOp {
             }
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
             step.anti_entropy.deliveries.chunks_compared(self.peer, self.begun_us);
-            let can_read =
-                step.layout().handles_pieces() || step.membership().is_known_to_have(self.peer, LEVEL_OF_0_4);
             if self.precedes_deliveries || step.anti_entropy.deliveries.are_awaited(step.replica(), self.peer) {
                 step.anti_entropy.unreported.insert(self.peer);
-            } else if can_read && !self.may_skip_step {
+            } else if !self.may_skip_step {
                 step.ask_about_piece(self.peer, self.id, PieceRequest::Compared);
                 step.anti_entropy.refill_turns.reported_to(self.peer);
             }

@@ -348,7 +348,7 @@ impl PieceHandover {
             MakeOutcome::Pending => return,
             MakeOutcome::Confirmed(digest) => HomeState::Confirmed(digest),
             MakeOutcome::Unconfirmed => HomeState::Holds,
-            // Back off only once for a batch of refusals. Release 0.3.0 has no queue, and refuses all but four pieces.
+            // Back off only once for a batch of refusals.
             MakeOutcome::Refused(Refusal::Overloaded) if step.now().mono_us < pace.not_before_us => HomeState::Lacks,
             MakeOutcome::Refused(Refusal::Overloaded) => {
                 pace.window = WINDOW_MIN;

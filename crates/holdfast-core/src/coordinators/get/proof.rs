@@ -153,12 +153,12 @@ impl GetOp {
             Some(testimony) if self.versions.is_some() => Some(&testimony.owed),
             Some(testimony) => (!testimony.hinted.is_empty() && record.context().includes(&testimony.hinted))
                 .then_some(&testimony.owed),
-            // A non-home that did not describe its hints is assumed to hold a hint for all homes in two cases. It runs
-            // an earlier release, or it refills a lost disk, and so refuses surveys but has no rows from being a home.
+            // A non-home that refills a lost disk is assumed to hold a hint for all homes. It refuses surveys, but has
+            // no rows from being a home.
             None => {
                 let facts = step.membership().gossip.facts_of(node);
-                let is_believed = survey.has_answered(node) || facts.is_some_and(|facts| facts.trust == Trust::Filling);
-                (is_believed && !layout.is_home(node, partition, n)).then_some(&homes)
+                let is_filling = facts.is_some_and(|facts| facts.trust == Trust::Filling);
+                (is_filling && !layout.is_home(node, partition, n)).then_some(&homes)
             }
         };
         let others = self.copies.iter().filter(|(node, _)| !homes.contains(node));

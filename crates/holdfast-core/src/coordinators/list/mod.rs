@@ -215,7 +215,7 @@ impl ListOp {
         self.id = step.new_op();
         self.asked.clear();
         self.fetch.clear();
-        self.check_skips(step);
+        self.skips_runs = !core::mem::take(&mut self.needs_tombstones) && self.kind() == WalkKind::Records;
         for shard in shards {
             let copies = match self.whole {
                 Some(_) => self.all_copies_of(step, shard).map(|copies| (copies, 0)),

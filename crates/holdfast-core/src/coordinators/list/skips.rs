@@ -11,18 +11,10 @@ use crate::coordinators::list::{ListOp, SLOW_MAX, ShardFetch};
 use crate::coordinators::page::MergedWalk;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
-use crate::wire::LEVEL_OF_0_5;
-use crate::wire::message::{ShardWalk, WalkEnd, WalkKind};
+use crate::wire::message::{ShardWalk, WalkEnd};
 use crate::wire::operation::{Progress, RESEND_MS};
 
 impl ListOp {
-    /// Decides whether the next fetch skips runs of deleted keys. That needs a format level that all members support.
-    pub(super) fn check_skips(&mut self, step: &CoordinatorStep<'_>) {
-        self.skips_runs = !core::mem::take(&mut self.needs_tombstones)
-            && self.kind() == WalkKind::Records
-            && step.membership().are_all_known_to_have(step.layout(), LEVEL_OF_0_5);
-    }
-
     /// Loads this node's copies again if their runs of deleted keys have changed during the load, because the scan may
     /// then read rows that the load has skipped (rule Q5). Returns `None` if the scan can begin.
     pub(super) fn reload_if_outdated(&self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {

@@ -17,7 +17,6 @@ use crate::types::planted::Planted;
 use crate::types::random::SeededRandom;
 use crate::types::record::{Record, Sibling};
 use crate::types::storage::Batch;
-use crate::wire::LEVEL_OF_0_4;
 use crate::wire::fault::timed_out_write;
 use crate::wire::message::RecordCopy;
 use crate::wire::operation::Progress;
@@ -35,12 +34,9 @@ impl PutOp {
             _ if request.is_blind && request.granted_up_to == Tick(0) => return None,
             _ => (step.me(), request.content_ms),
         };
-        // Use no nonce if a coordinator may run release 0.3.0, which would neither recognise nor cover the attempt.
-        let mut coordinators = self.fan_out.tally.homes().chain([receiver]);
-        let has_older = coordinators.any(|node| step.membership().is_known_to_lack(node, LEVEL_OF_0_4));
         // Use no nonce if the dot is fixed: all attempts then have the same dot, so their bytes must be equal too.
         let has_fixed_dot = request.fixed_dot.is_some() || request.is_expiry;
-        if has_older || has_fixed_dot || step.is_planted(Planted::RetryCoveredAsAttempt) {
+        if has_fixed_dot || step.is_planted(Planted::RetryCoveredAsAttempt) {
             return None;
         }
         let mix = |hash: u64, number: u64| SeededRandom::new(hash ^ number).next();

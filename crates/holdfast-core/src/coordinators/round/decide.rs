@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use crate::coordinators::CoordinatorStep;
-use crate::coordinators::round::versions::{DraftVersions, require_lock_fences, unavailable};
+use crate::coordinators::round::versions::DraftVersions;
 use crate::coordinators::round::write::{Intent, RoundWrite};
 use crate::replica::step::Step;
 use crate::types::condition::Unmet;
@@ -144,7 +144,11 @@ impl Draft {
             self.versions.propose(read.copy.clone());
         }
         match &read.gap {
-            Some(silent) if self.needs_whole_read(step, write) => Err(unavailable(silent.clone())),
+            Some(silent) if self.needs_whole_read(step, write) => Err(WriteFault::Unavailable {
+                needed: 1,
+                reached: 0,
+                down: silent.clone(),
+            }),
             _ => Ok(()),
         }
     }
@@ -228,9 +232,6 @@ impl Draft {
             return Err(WriteFault::CommitDeadlinePassed);
         }
         self.merge_whole_read(step, write)?;
-        if write.is_first_null_lock(&self.proposal.copy.record) {
-            require_lock_fences(step)?;
-        }
         let highest = self.proposal.copy.record.tick_max().max(self.versions.highest());
         let tick = if write.put.is_by_import() {
             // An import needs no fresh tick, because a removal wins by its kind, and an amendment by its revision.

@@ -11,14 +11,13 @@ use crate::coordinators::CoordinatorStep;
 use crate::coordinators::current::{Current, VersionAnswers};
 use crate::coordinators::put::version::fixed_dot;
 use crate::coordinators::round::write::{Intent, RoundWrite};
-use crate::layout::MemberRole;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::amendment::{Amender, Amendment, Change};
 use crate::types::condition::Unmet;
 use crate::types::content::Content;
 use crate::types::context::Context;
-use crate::types::ids::{Dot, NodeId, RequestId, Tick, VersionId};
+use crate::types::ids::{Dot, RequestId, Tick, VersionId};
 use crate::types::import::{IMPORT_BOUNDARY, ImportState, ImportedVersion};
 use crate::types::invariant::invariant;
 use crate::types::lock::RetentionMode;
@@ -26,9 +25,8 @@ use crate::types::paxos::{ROUND_ACTOR, Receipt, round_dot};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
 use crate::types::version::{VersionQuestion, VersionRank};
-use crate::wire::LEVEL_OF_0_4;
 use crate::wire::message::{RecordCopy, VersionsHeld};
-use crate::wire::request::{PutValue, WriteFault};
+use crate::wire::request::PutValue;
 use crate::wire::round_message::Proposal;
 
 /// What a round's draft proposal knows of its key's versions. The null version is the proposal's own record.
@@ -76,30 +74,6 @@ impl RoundWrite {
         };
         let changes_lock = matches!(amendment.change, Change::Retention(_) | Change::LegalHold(_));
         (changes_lock && amendment.version.is_null() && amendment.by == Amender::Client).then_some(amendment.sibling)
-    }
-}
-
-/// The error for a write that a round cannot decide while the members in `down` do not answer.
-pub(super) const fn unavailable(down: Vec<NodeId>) -> WriteFault {
-    let (needed, reached) = (1, 0);
-    WriteFault::Unavailable { needed, reached, down }
-}
-
-/// Fails unless every member obeys lock fences. An older release would let a plain write replace the locked version.
-pub(super) fn require_lock_fences(step: &CoordinatorStep<'_>) -> Result<(), WriteFault> {
-    let layout = step.layout();
-    let may_be_older = |node: &NodeId| {
-        layout.role(*node) != Some(MemberRole::Gone)
-            && !step.membership().is_unstarted_spare(layout, *node)
-            && !step.membership().is_known_to_have(*node, LEVEL_OF_0_4)
-    };
-    let older = Vec::from_iter(layout.members().iter().map(|member| member.id).filter(may_be_older));
-    if older.is_empty() || layout.format_level() >= LEVEL_OF_0_4 {
-        Ok(())
-    } else if older.iter().any(|node| step.is_up(*node)) {
-        Err(WriteFault::NeedsUpgrade)
-    } else {
-        Err(unavailable(older))
     }
 }
 

@@ -30,7 +30,6 @@ use crate::types::place::{Place, after_prefix};
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::record::Record;
 use crate::types::storage::Space;
-use crate::wire::LEVEL_OF_0_5;
 use crate::wire::fault::{refused_write, timed_out_read, timed_out_write, unavailable_write, unchanged, unknown};
 use crate::wire::format::rows::{PartRow, decode_part, decode_upload, encode_part};
 use crate::wire::message::{Message, MultipartRange, MultipartRow, OpId, ReadResult, Refusal};
@@ -206,15 +205,11 @@ impl UploadOp {
         }
     }
 
-    fn question(&self, step: &CoordinatorStep<'_>, home: NodeId) -> Message {
+    fn question(&self, step: &CoordinatorStep<'_>) -> Message {
         if self.object.is_some() {
             return self.read_of_object(step);
         }
-        // Just reread a home before 0.5.0: it takes no completion notice, but frees no chunks without this node.
-        if let Some(created_ms) = self
-            .announced_ms
-            .filter(|_| !step.membership().is_known_to_lack(home, LEVEL_OF_0_5))
-        {
+        if let Some(created_ms) = self.announced_ms {
             let ask = GcRequest::Completing(created_ms);
             return Message::GcRequest { op: self.id, ask };
         }
@@ -257,7 +252,7 @@ impl UploadOp {
         for home in self.tally.homes().collect::<Vec<_>>() {
             if step.is_up(home) {
                 self.tally.set(home, Vote::Asked);
-                step.send(home, self.question(step, home), self.about());
+                step.send(home, self.question(step), self.about());
             } else {
                 self.tally.set(home, Vote::Down);
             }
@@ -538,7 +533,7 @@ impl Operation<CoordinatorLayer> for UploadOp {
             self.origin.request_go_ahead(step, self.id, go_ahead_tick_max(step));
         }
         for home in self.tally.asked() {
-            step.send(home, self.question(step, home), self.about());
+            step.send(home, self.question(step), self.about());
         }
         self.judge(step)
     }

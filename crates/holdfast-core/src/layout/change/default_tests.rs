@@ -80,7 +80,6 @@ fn buckets_with_their_own_quorums_keep_them_and_all_keep_their_rows_and_codes() 
             [row; 2]
         );
     }
-    assert_eq!([&before, &joint, &lowered].map(Layout::format_level), [6, 7, 7]);
 }
 
 #[test]

@@ -106,16 +106,6 @@ fn a_leaving_member_that_was_added_again_goes_on_leaving_after_a_cancel() {
         },
         moving
     );
-
-    let facts = CodeFacts {
-        has_earlier_release: true,
-        ..CodeFacts::default()
-    };
-    let mixed = moving.changed_with(&change(&[Add(former)]), &QuorumsInUse::new(), &facts);
-    assert_eq!(
-        [mixed.expect("allowed"), recalled].map(|layout| layout.format_level()),
-        [6, 8]
-    );
 }
 
 #[test]

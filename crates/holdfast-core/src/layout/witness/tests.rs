@@ -222,7 +222,7 @@ fn the_other_disks_vote_once_all_three_voters_are_given_up() {
 }
 
 #[test]
-fn layouts_with_a_witness_are_read_as_they_were_written_and_need_the_newest_level() {
+fn layouts_with_a_witness_are_read_as_they_were_written() {
     let zones = ZoneSettings {
         rule: ZoneRule::Required,
         uplink_bytes_per_s: 0,
@@ -234,11 +234,11 @@ fn layouts_with_a_witness_are_read_as_they_were_written_and_need_the_newest_leve
     let with_zones = in_three_sites([1, 6]).with_zone_settings(zones);
     for layout in [founded([1, 1]), founded([6, 1]), with_zones, waiting, joint, uncovered] {
         let bytes = layout.encode();
-        assert!(bytes[0] == 8 && layout.format_level() == 8);
+        assert_eq!(bytes[0], 8);
         assert!((0..bytes.len()).all(|length| Layout::decode(&bytes[..length]).is_err()));
         assert_eq!(Layout::decode(&bytes), Ok(layout));
     }
-    assert!(plain.encode()[0] == 1 && plain.format_level() < 8);
+    assert_eq!(plain.encode()[0], 1);
 }
 
 /// Decodes `layout` with other lists of witnesses, of witnesses among the old homes, and of uncovered members.

@@ -209,7 +209,7 @@ impl Chunks<'_> {
     }
 
     /// The class of a piece, and its digest in comparisons. All fragments of a stripe have the same digest, so their
-    /// homes agree although their bytes differ (rule E5). A copy's digest is zero, as older members expect.
+    /// homes agree although their bytes differ (rule E5). A copy's digest is zero.
     pub(crate) fn classify(&self, entry: &IndexEntry) -> (PieceClass, Digest) {
         let (sums, piece) = (&self.state.sums, entry.id.piece);
         let blocks = entry.chunk_length / self.config().block_bytes;

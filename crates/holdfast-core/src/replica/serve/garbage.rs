@@ -153,7 +153,7 @@ fn answer_gc_request(
         ),
         GcRequest::Hints(partitions) => (GcReply::Hints(hints_for_gate(step, partitions)), WriteSeq(0)),
         GcRequest::Testimony(partitions, place) => {
-            let testimony = testify(step, from, place.as_deref())?;
+            let testimony = testify(step, place.as_deref())?;
             (GcReply::Testimony(hints_held(step, partitions), testimony), WriteSeq(0))
         }
         GcRequest::Tombstones(tombstones) => (
@@ -288,7 +288,7 @@ fn parts_of_open_uploads(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<Pa
 }
 
 /// Reports unsalvaged rows as hints of every partition, because they may be all that names a piece (rule U3). The
-/// collectors of all members then free only replaced bodies (rule X1), even those of earlier releases.
+/// collectors of all members then free only replaced bodies (rule X1).
 fn hints_for_gate(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
     let mut held = hints_held(step, partitions);
     for (_, holds, _) in &mut held.partitions {

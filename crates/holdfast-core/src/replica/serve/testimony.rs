@@ -6,11 +6,10 @@ use alloc::vec::Vec;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
-use crate::types::ids::{NodeId, Tick};
+use crate::types::ids::Tick;
 use crate::types::member::testimony::Testimony;
 use crate::types::place::{Place, VERSION_TAG, after_prefix};
 use crate::types::storage::{ReadError, Space, Visit};
-use crate::wire::LEVEL_OF_0_5;
 use crate::wire::format::hint::decode_hint;
 use crate::wire::load::Load;
 
@@ -33,7 +32,7 @@ pub(super) fn load_for_testimony(step: &ReplicaStep<'_>, place: &Place) -> Load 
 }
 
 /// Reports the outages that this member has seen and, for a get, its hints and not yet handed-over rows of the key.
-pub(super) fn testify(step: &ReplicaStep<'_>, reader: NodeId, place: Option<&Place>) -> Result<Testimony, ReadError> {
+pub(super) fn testify(step: &ReplicaStep<'_>, place: Option<&Place>) -> Result<Testimony, ReadError> {
     let mut testimony = step.membership().observer.testimony();
     // A former home may have taken writes as a home during those absences, and then it has stored no hints for them.
     if may_hold_former_rows(step) {
@@ -41,7 +40,7 @@ pub(super) fn testify(step: &ReplicaStep<'_>, reader: NodeId, place: Option<&Pla
     }
     if let Some(place) = place {
         add_hints_of_key(step, place, &mut testimony)?;
-        if may_be_former_home(step, place) && step.membership().is_known_to_have(reader, LEVEL_OF_0_5) {
+        if may_be_former_home(step, place) {
             // Report the highest tick if a row awaiting handover is unreadable: it may be newer than any hint.
             testimony.former_tick = former_tick(step, place).unwrap_or(Tick(u64::MAX));
         }

@@ -184,7 +184,7 @@ fn read_told(reader: &mut Decoder<'_>) -> Result<MemberFacts, DecodeError> {
             pieces: PieceFacts::default(),
         },
     };
-    // Older programs refuse unknown flags, so `membership/levels.rs` sets none while such a program is a member.
+    // Every release drops a datagram with an unknown flag, so a new flag needs a new format level on all members.
     let flags = reader.u8()?;
     if flags >> 4 != 0 {
         let what = "set of flags";

@@ -1,13 +1,12 @@
-//! The encoding of the messages and votes that change a layout. `Half` needs format level 7, and the others level 3.
+//! The encoding of the messages and votes that change a layout.
 
 use alloc::sync::Arc;
 
-use crate::layout::{Layout, LayoutStamp, ZoneSettings};
+use crate::layout::{Layout, LayoutStamp};
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::wire::format::field::{Field, in_order};
 use crate::wire::format::limit::BODY_ROW_BYTES_MAX;
 use crate::wire::layout_message::{LayoutReply, LayoutReport, LayoutRequest, LayoutVote, MovedRows};
-use crate::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5, PEER_LEVEL_MIN};
 
 in_order! {
     LayoutVote, 17: promised, accepted;
@@ -67,24 +66,6 @@ tagged! {
     5 Merged;
     6 Wait(wait_us);
     7 Half(is_confirmed);
-}
-
-impl Layout {
-    /// The format level that every member needs for this layout (rule L8).
-    #[must_use]
-    pub fn format_level(&self) -> u16 {
-        if self.recalled().next().is_some()
-            || self.settings().zones != ZoneSettings::default()
-            || self.names_witness()
-            || self.follows_single_copies()
-        {
-            LEVEL_OF_0_5
-        } else if self.names_default_n() || self.lists_eras() {
-            LEVEL_OF_0_4
-        } else {
-            PEER_LEVEL_MIN
-        }
-    }
 }
 
 impl Field for LayoutStamp {

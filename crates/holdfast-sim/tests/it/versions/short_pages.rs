@@ -103,14 +103,15 @@ fn hard_disk_figure_every_page_makes_progress() {
 }
 
 #[test]
-fn an_older_node_lists_the_folder_in_which_a_page_has_ended() {
+fn a_plain_marker_lists_the_folder_in_which_a_page_has_ended() {
     let (mut cluster, mut list) = (
         behind_deleted_keys(Versioning::Enabled),
         first_page(Versioning::Enabled, "/", true),
     );
     let short = ask_slowly(&mut cluster, 0, Request::List(list.clone()));
     assert!(matches!(short, Answer::Page(page) if page.entries.is_empty() && list.continue_after(&page)));
-    list.drop_scope();
+    list.after = list.marker_before_group(&list.after).expect("the page ends in a folder");
+    list.scope = ListScope::default();
     cluster.end_delays();
     let rest = cluster.ask(roles()[0], Request::List(list));
     assert!(matches!(rest, Answer::Page(page) if page.entries.iter().map(line_of).eq(["folder/", "last=1"])));

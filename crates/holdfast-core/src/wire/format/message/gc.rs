@@ -156,7 +156,7 @@ impl Field for HintsHeld {
     }
 }
 
-/// Reads the fields that a [`Testimony`] has at format level 7.
+/// Reads the fields of a [`Testimony`] that precede the tick of a former home.
 fn read_testimony(from: &mut Decoder<'_>) -> Result<Testimony, DecodeError> {
     Ok(Testimony {
         compared: Field::read(from)?,
