@@ -8,6 +8,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 pub use crate::layout::N_DEFAULT;
 use crate::layout::{Layout, N_ALL, QuorumsInUse};
@@ -22,6 +23,8 @@ use crate::types::shared_map::SharedMap;
 pub struct Registry {
     buckets: SharedMap<String, Arc<Bucket>>,
     names: SharedMap<BucketId, String>,
+    /// The ids of deleted buckets, each with its name. Computing them for a lookup would cost thousands of hashes.
+    past_names: SharedMap<BucketId, String>,
     /// The N of deleted buckets, by bucket name. Most names have no entry.
     past_copies: SharedMap<String, PastCopies>,
     keys: SharedMap<String, AccessKey>,
@@ -165,10 +168,9 @@ pub fn bucket_id(name: &str, deletions: u32) -> BucketId {
     BucketId(id.max(1))
 }
 
-/// The ids of the deleted buckets that had this bucket's name, latest first.
-fn past_ids(bucket: &Bucket) -> impl Iterator<Item = BucketId> {
-    let past = bucket.deletions.saturating_sub(PAST_OF_NAME_MAX)..bucket.deletions;
-    past.rev().map(|deletions| bucket_id(&bucket.name, deletions))
+/// The counts of deletions from which the ids of the deleted buckets with this bucket's name were computed.
+const fn past_deletions(bucket: &Bucket) -> Range<u32> {
+    bucket.deletions.saturating_sub(PAST_OF_NAME_MAX)..bucket.deletions
 }
 
 impl Registry {
@@ -189,12 +191,9 @@ impl Registry {
     /// with the present bucket of that name, which has the same number of shards.
     #[must_use]
     pub fn past_buckets(&self) -> BTreeMap<BucketId, Arc<Bucket>> {
-        let mut past = BTreeMap::new();
-        for bucket in self.buckets.values() {
-            past.extend(past_ids(bucket).map(|id| (id, bucket.clone())));
-        }
-        past.retain(|id, _| !self.names.contains_key(id));
-        past
+        let past = self.past_names.entries().filter(|(id, _)| !self.names.contains_key(id));
+        past.filter_map(|(id, name)| Some((*id, self.buckets.get(name)?.clone())))
+            .collect()
     }
 
     /// Whether the id belongs to a deleted bucket whose name was reused.
@@ -219,8 +218,10 @@ impl Registry {
         if let Some(bucket) = self.bucket_by_id(id) {
             return Some(bucket.settings);
         }
-        let present = (self.buckets.values()).find(|bucket| past_ids(bucket).any(|past| past == id))?;
-        let n = self.n_of(id);
+        let present = self.buckets.get(self.past_names.get(&id)?)?;
+        // The row lists only the numbers that differ from the default (rule B1).
+        let mut listed = self.past_copies.get(&present.name).into_iter().flatten();
+        let n = listed.find(|(past, _)| *past == id).map_or(N_DEFAULT, |(_, n)| *n);
         let quorum = majority(n.into()) as u8;
         Some(BucketSettings {
             id,
@@ -236,15 +237,10 @@ impl Registry {
         })
     }
 
-    /// The N of a bucket, which may be deleted. An unknown bucket has the default.
-    #[must_use]
-    pub fn n_of(&self, id: BucketId) -> u8 {
-        if id == SYSTEM_BUCKET {
-            return N_ALL;
-        }
-        let past = || self.past_copies().find(|past| past.bucket == Some(id));
-        let present = self.bucket_by_id(id).map(|bucket| bucket.settings.copies());
-        present.or_else(past).map_or(N_DEFAULT, |copies| copies.n)
+    /// The N of a live or deleted bucket, or `None` if the bucket is unknown (rule B8).
+    pub(crate) fn known_n(&self, id: BucketId) -> Option<Copies> {
+        let of_system = (id == SYSTEM_BUCKET).then_some(Copies::of(id, N_ALL));
+        of_system.or_else(|| Some(self.settings_of(id)?.copies()))
     }
 
     pub(crate) fn past_copies(&self) -> impl Iterator<Item = Copies> {
@@ -358,9 +354,17 @@ impl Registry {
         match entry {
             RegistryEntry::Bucket(bucket) => {
                 let (id, name) = (bucket.settings.id, bucket.name.clone());
+                let (mut old, new) = (0..0, past_deletions(&bucket));
                 // Keeps only the present id of a bucket name, so nodes that missed an earlier id agree with the others.
                 if let Some(past) = self.buckets.insert(name.clone(), Arc::new(bucket)) {
                     self.names.remove(&past.settings.id);
+                    old = past_deletions(&past);
+                }
+                for deletions in old.clone().filter(|deletions| !new.contains(deletions)) {
+                    self.past_names.remove(&bucket_id(&name, deletions));
+                }
+                for deletions in new.filter(|deletions| !old.contains(deletions)) {
+                    self.past_names.insert(bucket_id(&name, deletions), name.clone());
                 }
                 self.names.insert(id, name);
             }

@@ -102,8 +102,8 @@ impl AntiEntropyStep<'_> {
     /// Retries the comparisons with members that have not caught up, or that may lack chunks which this disk could not
     /// read (rule E8). Only one retry runs at a time, because several would repair the same keys and delay each other.
     pub(super) fn retry_catching_up(&mut self) {
-        // A comparison is not retried on a full disk, or before a refill has brought the registry (rule S2).
-        if self.disk().is_full() || self.disk().trust().may_lack_buckets() {
+        // A comparison is not retried on a full disk.
+        if self.disk().is_full() {
             return;
         }
         let state = &*self.anti_entropy;

@@ -114,11 +114,9 @@ impl ChunkRepairs {
     }
 }
 
-pub(super) fn has_other_home(step: &AntiEntropyStep<'_>, header: &ChunkHeader) -> bool {
-    let copies = step.buckets().copies_of(header.owner.bucket);
-    step.layout()
-        .homes(header.partition, copies)
-        .any(|home| home != step.me())
+pub(super) fn may_have_other_home(step: &AntiEntropyStep<'_>, header: &ChunkHeader) -> bool {
+    let copies = step.buckets().known_n(header.owner.bucket);
+    copies.is_none_or(|n| step.layout().homes(header.partition, n).any(|home| home != step.me()))
 }
 
 /// Has this node make a damaged piece again, and records the outcome. Copies and fragments share that path (rule E5).
@@ -156,7 +154,7 @@ impl ChunkRepairOp {
     /// time. A chunk's only copy is skipped, because its repair could never end.
     pub(crate) fn spawn_for_suspect(step: &mut AntiEntropyStep<'_>, id: PieceId) {
         let stored = step.chunks().stored(id.partition, id.chunk);
-        let is_only_copy = matches!(stored, Ok(Some(chunk)) if !has_other_home(step, &chunk.header));
+        let is_only_copy = matches!(stored, Ok(Some(chunk)) if !may_have_other_home(step, &chunk.header));
         if !is_only_copy || id.piece != Piece::Copy || step.chunks().pieces().is_damaged(id) {
             Self::spawn(step, id);
         }
@@ -236,14 +234,13 @@ impl ChunkRepairOp {
     }
 
     fn ask_for_names(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        if step.buckets().is_lost(self.header.owner.bucket) {
+            return self.finish_unneeded(step);
+        }
         let Some(place) = step.buckets().place_of(&self.header.owner) else {
-            // The registry may have lost the bucket, whose objects a salvage can bring back.
             return self.finish(step, MakeOutcome::Short);
         };
-        let homes = Vec::from_iter(
-            step.layout()
-                .homes(place.partition, step.buckets().copies_of(place.bucket)),
-        );
+        let homes = step.buckets().homes_of(&place);
         for home in &homes {
             let ask = GcRequest::Named(Vec::from([(place.clone(), self.header.id.part)]));
             step.send(*home, Message::GcRequest { op: self.id, ask }, About::default());

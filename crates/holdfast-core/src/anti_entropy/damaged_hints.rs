@@ -15,14 +15,11 @@ impl AntiEntropyStep<'_> {
         for (space, key) in self.hints().damaged() {
             if space == Space::ChunkHints {
                 has_rewritten |= owe_chunk_anew(self.replica_mut(), &key);
-            } else if let Some((place, _)) =
-                Place::parse(&key).filter(|(place, _)| !self.buckets().may_have_forgotten(place.bucket))
-            {
+            } else if let Some((place, _)) = Place::parse(&key) {
                 // If only a body is damaged, the hint still accepts writes. It must not be deleted
                 // if its record has changed since the homes were read, so the record is noted here.
                 let record = self.hints().digest(&place);
-                let n = self.buckets().n_of(place.bucket);
-                if ReadRepairOp::spawn(self, &place, n) {
+                if ReadRepairOp::spawn(self, &place) {
                     self.hints_mut().note_repair(key, record);
                 }
             }

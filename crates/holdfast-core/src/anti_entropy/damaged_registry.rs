@@ -8,34 +8,31 @@ use crate::anti_entropy::AntiEntropyStep;
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
-use crate::types::ids::SYSTEM_BUCKET;
 
 /// The time between two attempts to repair damaged rows of the registry, in milliseconds.
 pub(super) const REPAIR_EVERY_MS: u64 = 1_000;
 
 impl AntiEntropyStep<'_> {
     pub(crate) fn repair_registry(&mut self) {
-        let n = self.buckets().n_of(SYSTEM_BUCKET);
         for place in self.buckets().damaged_entries().to_vec() {
-            ReadRepairOp::spawn(self, &place, n);
+            ReadRepairOp::spawn(self, &place);
         }
     }
 
     pub(crate) fn repair_registry_if_due(&mut self) {
-        if self.buckets().damaged_entries().is_empty() || !self.disk().trust().is_confirmed() {
-            self.anti_entropy.next_registry_repair_us = None;
-            return;
+        let (now, me, is_sound) = (self.now(), self.me(), !self.disk().abstains());
+        for id in self.buckets().sought() {
+            self.buckets_mut().note_unknown_to(me, is_sound, id);
         }
-        let now_us = self.now().mono_us;
-        let is_due = self
-            .anti_entropy
-            .next_registry_repair_us
-            .is_some_and(|due_us| due_us <= now_us);
+        if !self.buckets().seeks_bucket() {
+            self.layouts_mut().check_unplaced_rows();
+        }
+        let is_wanted = !self.buckets().damaged_entries().is_empty() && self.disk().trust().is_confirmed();
+        let next_us = &mut self.anti_entropy.next_registry_repair_us;
+        let is_due = next_us.take_if(|due_us| *due_us <= now.mono_us).is_some();
+        *next_us = is_wanted.then(|| next_us.unwrap_or(now.after_ms(REPAIR_EVERY_MS)));
         if is_due {
             self.repair_registry();
-        }
-        if is_due || self.anti_entropy.next_registry_repair_us.is_none() {
-            self.anti_entropy.next_registry_repair_us = Some(self.now().after_ms(REPAIR_EVERY_MS));
         }
     }
 }

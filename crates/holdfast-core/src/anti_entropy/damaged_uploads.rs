@@ -38,7 +38,10 @@ impl UploadRepairOp {
         let Some((place, _)) = Place::parse(&row.key) else {
             return;
         };
-        let waiting = other_homes(step, &place, step.buckets().n_of(place.bucket));
+        let Some(n) = step.buckets().n_to_repair(place.bucket) else {
+            return;
+        };
+        let waiting = other_homes(step, &place, n);
         if waiting.iter().all(|home| step.is_up(*home))
             && step.anti_entropy.repairing_uploads.len() < REPAIRS_MAX
             && step.anti_entropy.repairing_uploads.insert(row.key.clone())

@@ -188,8 +188,7 @@ impl AntiEntropyStep<'_> {
         let due = Vec::from_iter(next.into_iter().chain(earlier).take(room).cloned());
         damage.last_retried = due.last().cloned();
         for place in due {
-            let n = self.buckets().n_of(place.bucket);
-            ReadRepairOp::spawn(self, &place, n);
+            ReadRepairOp::spawn(self, &place);
         }
     }
 }

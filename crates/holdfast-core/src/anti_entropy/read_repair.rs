@@ -13,12 +13,12 @@ use bytes::Bytes;
 
 use crate::anti_entropy::repair_progress::KeyRepairOutcome;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
-use crate::layout::MemberRole;
+use crate::layout::{MemberRole, N_ALL};
 use crate::replica::parts::Parts;
 use crate::replica::serve::write::refuse_future_ticks;
 use crate::replica::step::{About, Step};
 use crate::types::event::ClusterEvent;
-use crate::types::ids::{Dot, NodeId};
+use crate::types::ids::{Dot, NodeId, SYSTEM_BUCKET};
 use crate::types::invariant::invariant;
 use crate::types::place::Place;
 use crate::types::quorum::{QuorumState, Vote, majority};
@@ -69,15 +69,12 @@ pub(crate) struct ReadRepairOp {
 
 impl ReadRepairOp {
     /// Begins a repair of a key. Returns false if one is running already, or this node cannot repair it now.
-    pub(crate) fn spawn(step: &mut AntiEntropyStep<'_>, place: &Place, n: u8) -> bool {
+    pub(crate) fn spawn(step: &mut AntiEntropyStep<'_>, place: &Place) -> bool {
         // An unconfirmed disk may be an old copy, whose records must not reach the other homes (rule S1).
-        if !step.disk().trust().is_confirmed() {
+        let may_begin = step.disk().trust().is_confirmed() && !step.is_being_repaired(place);
+        let Some(n) = step.buckets().n_to_repair(place.bucket).filter(|_| may_begin) else {
             return false;
-        }
-        // Skip keys of unknown buckets: with a guessed N, the repair could miss homes, or write to a non-home.
-        if step.buckets().may_have_forgotten(place.bucket) || step.is_being_repaired(place) {
-            return false;
-        }
+        };
         let now_us = step.now().mono_us;
         step.anti_entropy.repairing.insert(place.clone(), now_us);
         step.rows_mut().note_repair_begun(place);
@@ -198,9 +195,11 @@ impl ReadRepairOp {
             self.is_partial |= !is_replaced;
         }
         let held = core::mem::take(&mut self.copies);
+        // A lost bucket has no known homes, so its records do not spread (rule B8).
+        let may_spread = self.n != N_ALL || self.place.bucket == SYSTEM_BUCKET;
         let stale: Vec<NodeId> = held
             .iter()
-            .filter(|(_, record)| *record != merged)
+            .filter(|(_, record)| *record != merged && (may_spread || !record.context().is_empty()))
             .map(|(node, _)| *node)
             .collect();
         if !stale.is_empty() {
@@ -233,18 +232,10 @@ impl ReadRepairOp {
         }
     }
 
-    /// A member that refills its disk can take writes before it knows their bucket.
-    fn is_n_guessed(&self, step: &AntiEntropyStep<'_>) -> bool {
-        step.buckets().known_n(self.place.bucket).is_none() && step.disk().trust().is_filling()
-    }
-
     /// Whether every other home has sent its copy, or has answered that it is damaged, too.
     fn has_read_all_homes(&self, step: &AntiEntropyStep<'_>) -> bool {
-        // The bucket's N may have become known since the repair began.
-        let mut homes = [self.n, step.buckets().n_of(self.place.bucket)]
-            .into_iter()
-            .flat_map(|n| other_homes(step, &self.place, n));
-        !self.is_n_guessed(step) && homes.all(|home| self.answered.contains(&home) || self.damaged.contains(&home))
+        let homes = other_homes(step, &self.place, self.n);
+        (homes.iter()).all(|home| self.answered.contains(home) || self.damaged.contains(home))
     }
 
     /// Whether the copies of the other homes leave nothing damaged here. They may lack the key, or be outdated.
@@ -317,8 +308,7 @@ impl AntiEntropyStep<'_> {
     /// Begins a read repair of a key, and makes a running repair on demand wait for it.
     pub(crate) fn repair_tracked(&mut self, place: &Place) {
         self.anti_entropy.repair.track_key(place);
-        let n = self.buckets().n_of(place.bucket);
-        if !ReadRepairOp::spawn(self, place, n) && !self.is_being_repaired(place) {
+        if !ReadRepairOp::spawn(self, place) && !self.is_being_repaired(place) {
             self.anti_entropy
                 .repair
                 .key_repair_ended(place, KeyRepairOutcome::Failed);
@@ -366,8 +356,7 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
         }
         if self.is_own_damaged {
             step.anti_entropy.damage.note_key(&self.place);
-        } else if !self.copies.is_empty() || !self.is_n_guessed(step) {
-            // With a guessed N, this node may have taken itself for no home, and not have read its own copy.
+        } else {
             step.anti_entropy.damage.forget_key(&self.place);
         }
         self.judge(step)

@@ -39,9 +39,6 @@ struct Delivered {
     hints_of: BTreeSet<NodeId>,
     /// This node had no strays at some time after the hints that delayed the refill (and can become strays) were gone.
     own_strays: bool,
-    /// This node has had time to hear of every bucket from before the loss. One that it still lacks was lost by giving
-    /// up (rule U5), so the strays of that bucket can never be delivered.
-    knows_all_buckets: bool,
     /// The [`chunk_partners`] with which this node has not compared its chunks since the loss.
     uncompared: BTreeSet<NodeId>,
 }
@@ -90,8 +87,7 @@ impl Delivered {
     fn blocker(&self, step: &ReplicaStep<'_>) -> Option<NodeId> {
         let (holders, strays) = (hint_holders(step), &step.chunks().pieces().strays);
         let with_hints = holders.difference(&self.hints_of).min_by_key(|node| step.is_up(**node));
-        let homeless = strays.without_bucket * u64::from(self.knows_all_buckets);
-        let with_strays = (strays.count > strays.unawaited + homeless && !self.own_strays).then(|| step.me());
+        let with_strays = (strays.count > strays.unawaited && !self.own_strays).then(|| step.me());
         with_hints.copied().or(with_strays)
     }
 
@@ -103,8 +99,6 @@ impl Delivered {
         );
         self.hints_of
             .extend(members.filter(|node| is_heard(*node) && !holders.contains(node)));
-        let has_majority = step.layout().has_voter_majority(|voter| step.is_up(*voter));
-        self.knows_all_buckets = has_majority && !step.disk().abstains() && !step.buckets().is_registry_damaged();
         // Require zero strays, because the finding that no home needs them may predate the loss of the disk.
         let has_no_old_strays = self.own_strays || step.chunks().pieces().strays.count == 0;
         self.own_strays = has_no_old_strays && self.blocker(step).is_none();

@@ -95,15 +95,13 @@ impl AntiEntropyStep<'_> {
             self.compare_with_refilling_members();
             self.retry_catching_up();
         }
-        let every_us = self.compare_every_us();
-        let due_us = *self
-            .anti_entropy
-            .next_compare_us
-            .get_or_insert(self.now().mono_us.saturating_add(every_us));
-        if due_us > self.now().mono_us {
+        let latest_us = self.now().mono_us.saturating_add(self.compare_every_us());
+        let next_us = (self.anti_entropy.next_compare_us).filter(|due_us| *due_us < latest_us);
+        let is_due = next_us.is_some_and(|due_us| due_us <= self.now().mono_us);
+        self.anti_entropy.next_compare_us = next_us.filter(|_| !is_due).or(Some(latest_us));
+        if !is_due {
             return;
         }
-        self.anti_entropy.next_compare_us = Some(self.now().mono_us.saturating_add(every_us));
         let (me, (preferred, unrelated)) = (self.me(), self.members_to_compare());
         self.assign_unreadable_rows();
         self.repair_hints();
@@ -149,10 +147,10 @@ impl AntiEntropyStep<'_> {
     }
 
     /// Time between two comparisons, in microseconds. It is shorter while this node refills a lost
-    /// disk (rule S2), or while damage hides rows of its registry (rule B3).
+    /// disk (rule S2), or while its registry may lack rows (rules B3, B8).
     fn compare_every_us(&self) -> u64 {
         let every_us = self.config().compare_every_ms.saturating_mul(1_000);
-        if self.buckets().is_registry_cut() {
+        if self.buckets().may_lack_rows() {
             return every_us.min(REPAIR_EVERY_MS * 1_000);
         }
         let members = self.layout().members().iter().map(|member| member.id);

@@ -20,7 +20,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::anti_entropy::chunk_repair::{ChunkRepairOp, has_other_home};
+use crate::anti_entropy::chunk_repair::{ChunkRepairOp, may_have_other_home};
 use crate::anti_entropy::read_repair::REPAIRS_MAX;
 use crate::anti_entropy::scrub_memory::ScrubMemory;
 use crate::anti_entropy::unreadable_rows::counts_as_damage;
@@ -479,7 +479,7 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
             Ok(_) => {}
             Err(_) if step.anti_entropy.repair.is_repairing_chunk(header.id) => {}
             Err(ReadError::Corrupt) => self.to_repair = Some(header),
-            Err(ReadError::Io) if has_other_home(step, &header) => {
+            Err(ReadError::Io) if may_have_other_home(step, &header) => {
                 self.to_repair = Some(header);
             }
             Err(ReadError::Io | ReadError::Overloaded) => {

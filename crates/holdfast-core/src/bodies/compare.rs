@@ -14,6 +14,7 @@ use crate::replica::chunks::span::{ChunkSpan, PAGE_CHUNKS};
 use crate::replica::chunks::sums::{CHUNKS_PER_STEP, ClassSums, Overlap, PieceClass, SEGMENT_CHUNKS_MAX};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
+use crate::types::erasure::Piece;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, together};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::storage::ReadError;
@@ -198,7 +199,10 @@ pub(crate) fn is_refilling(step: &ReplicaStep<'_>, node: NodeId) -> bool {
 
 /// Whether a comparison with `peer` covers a piece: both nodes are its chunk's homes, and it is no stray (rule E5).
 fn is_shared(step: &ReplicaStep<'_>, peer: NodeId, partition: Partition, class: PieceClass) -> bool {
-    let copies = Placement::of_partition(step.layout(), partition, class.copies);
-    let placement = copies.with_blocks(class.k_max.into());
+    let Some(copies) = class.copies else {
+        // List the copies of an unknown bucket, or the peer would send them again. Fragments are only named (rule B8).
+        return class.piece == Piece::Copy && step.buckets().seeks_bucket();
+    };
+    let placement = Placement::of_partition(step.layout(), partition, copies).with_blocks(class.k_max.into());
     placement.is_compared_between([step.me(), peer]) && placement.piece_of(step.me()) == Some(class.piece)
 }

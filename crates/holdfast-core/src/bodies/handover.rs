@@ -117,7 +117,8 @@ impl ChunkWalk {
             page.incomplete_partitions += u64::from(chunks.is_err() || may_still_arrive(step, partition));
             chunks.unwrap_or_default()
         });
-        chunks.into_iter().for_each(|chunk| page.add(step, chunk));
+        let has_bucket = |chunk: &StoredChunk| !step.buckets().is_lost(chunk.header.owner.bucket);
+        (chunks.into_iter().filter(has_bucket)).for_each(|chunk| page.add(step, chunk));
         page
     }
 }

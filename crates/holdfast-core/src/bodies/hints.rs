@@ -18,20 +18,16 @@ pub(crate) fn owe_chunk_anew(step: &mut ReplicaStep<'_>, key: &[u8]) -> bool {
     let Ok(header) = step.chunks().header(partition, id) else {
         return false;
     };
-    let owner = header.map(|header| header.owner);
-    if owner.is_none() && step.chunks().are_changing(partition) {
-        return false;
-    }
-    if owner
-        .as_ref()
-        .is_some_and(|owner| step.buckets().may_have_forgotten(owner.bucket))
-    {
-        return false;
-    }
-    // A chunk that was never stored, or that is gone, is owed to no home.
-    let n = owner.map_or(0.into(), |owner| step.buckets().copies_of(owner.bucket));
-    let homes = Placement::of_partition(step.layout(), partition, n).homes();
-    let mut others: Vec<NodeId> = homes.filter(|home| n.n > 0 && *home != step.me()).collect();
+    let mut others: Vec<NodeId> = match header.filter(|header| !step.buckets().is_lost(header.owner.bucket)) {
+        Some(header) => match step.buckets().known_n(header.owner.bucket) {
+            Some(n) => Placement::of_partition(step.layout(), partition, n).homes().collect(),
+            None => return false,
+        },
+        None if step.chunks().are_changing(partition) => return false,
+        // A chunk that was never stored, is gone, or has lost its bucket is owed to no home.
+        None => Vec::new(),
+    };
+    others.retain(|home| *home != step.me());
     others.sort_unstable();
     step.hints_mut().replace_damaged_chunk_hint(key, &others);
     true
@@ -43,7 +39,7 @@ pub(crate) fn redirect_chunk_hint(step: &mut ReplicaStep<'_>, key: &[u8]) -> Opt
     let ((partition, id), before) = (parse_chunk_key(key)?, step.hints().read_chunk_hint(key).ok()?);
     let mut after = before.clone();
     match step.chunks().header(partition, id) {
-        Ok(Some(header)) => {
+        Ok(Some(header)) if !step.buckets().is_lost(header.owner.bucket) => {
             let placement =
                 Placement::of_partition(step.layout(), partition, step.buckets().known_n(header.owner.bucket)?);
             after.retain(|home| placement.is_home(*home));

@@ -36,10 +36,10 @@ const PAUSE_MS: u64 = 1_000;
 /// After a pass over the strays that has dropped nothing, pause for at least this multiple of its duration.
 const IDLE_FACTOR: u64 = 4;
 
-/// Whether the layout does not want this piece on this disk, or the piece's bucket is unknown.
+/// Whether the layout does not want this piece on this disk, or the piece's bucket is unknown but not lost.
 fn may_be_stray(step: &ReplicaStep<'_>, header: &ChunkHeader, piece: Piece) -> bool {
     let placement = Placement::of_header(step.buckets(), header);
-    placement.is_none_or(|placement| placement.piece_of(step.me()) != Some(piece))
+    !step.buckets().is_lost(header.owner.bucket) && placement.is_none_or(|of| of.piece_of(step.me()) != Some(piece))
 }
 
 fn may_have_strays(step: &ReplicaStep<'_>, chunk: &StoredChunk) -> bool {
@@ -74,7 +74,6 @@ pub(crate) struct StraysOp {
     kept: u64,
     /// The number of strays that this disk keeps because a home still needs them, or could not be asked in this pass.
     awaited: u64,
-    without_bucket: u64,
     has_dropped: bool,
     /// How many rows this node had added to the worklist when the pass began, and when the current page began.
     added_before: [u64; 2],
@@ -104,7 +103,6 @@ impl StraysOp {
                 page: None,
                 kept: 0,
                 awaited: 0,
-                without_bucket: 0,
                 has_dropped: false,
                 added_before: [added; 2],
                 begun_us: now.mono_us,
@@ -138,8 +136,6 @@ impl StraysOp {
         }
         step.disk_mut().write_changes(batch);
         (self.id, self.kept) = (step.new_op(), self.kept + chunks.len() as u64);
-        let lacks_bucket = |chunk: &&StoredChunk| step.buckets().known_n(chunk.header.owner.bucket).is_none();
-        self.without_bucket += chunks.iter().filter(lacks_bucket).count() as u64;
         self.added_before[1] = step.chunks().pieces().strays.added;
         self.page = Some(PieceHandover::new(step, self.id, chunks, Scope::Everything));
         self.advance(step, OperationEvent::Start)
@@ -180,7 +176,6 @@ impl StraysOp {
         let list = &mut step.chunks_mut().pieces_mut().strays;
         (list.is_passing, list.count) = (false, self.kept + list.added - self.added_before[0]);
         list.unawaited = self.kept.saturating_sub(self.awaited);
-        list.without_bucket = self.without_bucket;
         if self.has_dropped {
             list.hurry();
         } else if list.next_pass_us > 0 {

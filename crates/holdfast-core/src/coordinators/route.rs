@@ -389,7 +389,7 @@ impl CoordinatorStep<'_> {
             ..
         } = incoming;
         let place = self.buckets().place(&put.settings, &put.key).of_version(version);
-        ReadRepairOp::spawn(self.anti_entropy_mut(), &place, put.settings.n);
+        ReadRepairOp::spawn(self.anti_entropy_mut(), &place);
         if matches!(origin, Origin::Forwarded { .. }) || !incoming.multipart.is_empty() {
             let answer = if may_have_begun { unknown } else { unchanged };
             return origin.answer(self, answer(WriteFault::Damaged));

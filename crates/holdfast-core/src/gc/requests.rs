@@ -24,15 +24,13 @@ const NAMES_AT_ONCE: usize = 128;
 /// The member that blocks a collection or a sweep, and the reason.
 pub(super) type Blocked = (NodeId, GcBlocker);
 
-/// The homes to ask about a key's garbage. If the bucket, and so its N, is unknown, all members are asked.
-pub(super) fn homes_to_ask(step: &GcStep<'_>, place: &Place) -> Vec<NodeId> {
+/// The homes to ask about a key's garbage: all members if its bucket is unknown, or its name was reused. Otherwise at
+/// least `n_min`, and the default number, which a member of release 0.5.0 assumes until it knows the bucket.
+pub(super) fn homes_to_ask(step: &GcStep<'_>, place: &Place, n_min: u8) -> Vec<NodeId> {
     let known = step.buckets().registry().bucket_by_id(place.bucket);
     let n = known.map_or(u8::MAX, |bucket| bucket.settings.n);
-    let n = step
-        .layout()
-        .n_of(place.copies(n))
-        .into_iter()
-        .fold(n.max(N_DEFAULT), u8::max);
+    let [old, new] = step.layout().n_of(place.copies(n));
+    let n = [old, new, n_min, N_DEFAULT].into_iter().fold(n, u8::max);
     step.layout().homes(place.partition, n).collect()
 }
 

@@ -13,7 +13,6 @@
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::bodies::placement::are_pieces_moving;
@@ -27,9 +26,8 @@ use crate::replica::garbage::{PartSeen, abandoned_key};
 use crate::replica::parts::Parts;
 use crate::replica::scan_skipping_corruption::END;
 use crate::replica::step::Step;
-use crate::types::bucket::{Bucket, BucketSettings};
 use crate::types::garbage::{GcReply, GcRequest};
-use crate::types::ids::{BucketId, ChunkId, NodeId, ObjectKey, PartId, Partition};
+use crate::types::ids::{ChunkId, NodeId, PartId, Partition};
 use crate::types::member::facts::Trust;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
@@ -81,7 +79,7 @@ fn first_home(step: &GcStep<'_>, place: &Place) -> Option<NodeId> {
         let facts = step.membership().gossip.facts_of(*home);
         step.is_up(*home) && facts.is_none_or(|facts| facts.trust == Trust::Sound)
     };
-    homes_to_ask(step, place).into_iter().find(can_answer)
+    homes_to_ask(step, place, 0).into_iter().find(can_answer)
 }
 
 /// The state of the sweep for unreferenced chunks.
@@ -112,8 +110,6 @@ pub(crate) struct SweepOp {
     requests: GcRequests,
     stage: Stage,
     wake_us: u64,
-    /// The ids of deleted buckets whose names are in use again. Computed when the sweep first meets an unknown bucket.
-    past_buckets: Option<BTreeMap<BucketId, Arc<Bucket>>>,
 }
 
 impl SweepOp {
@@ -133,7 +129,6 @@ impl SweepOp {
             requests: GcRequests::new(step, RESENDS_MAX),
             stage: Stage::Finding,
             wake_us: 0,
-            past_buckets: None,
         };
         op.plan(step);
         step.spawned.push(Box::new(op));
@@ -219,8 +214,9 @@ impl SweepOp {
                 continue;
             }
             if has_passed(step, deadline_ms)
-                && let Some(place) = self.place_of(step, &header.owner)
+                && let Some(settings) = step.buckets().registry().settings_of(header.owner.bucket)
             {
+                let place = step.buckets().place(&settings, &header.owner);
                 let seen = self.parts.entry((place, id.part)).or_default();
                 seen.chunks = seen.chunks.max(id.index.saturating_add(1));
                 seen.bytes += u64::from(header.length);
@@ -230,22 +226,6 @@ impl SweepOp {
                 step.sweep_later(partition, id, deadline_ms);
             }
         }
-    }
-
-    /// The place of the key that owns a chunk. The settings of a deleted bucket are forgotten, but all buckets of one
-    /// name have the same shards, and its orphans reference their chunks there (rule B5).
-    fn place_of(&mut self, step: &GcStep<'_>, owner: &ObjectKey) -> Option<Place> {
-        step.buckets().place_of(owner).or_else(|| {
-            let registry = &step.buckets().registry();
-            let past = self.past_buckets.get_or_insert_with(|| registry.past_buckets());
-            past.get(&owner.bucket).map(|present| {
-                let settings = BucketSettings {
-                    id: owner.bucket,
-                    ..present.settings
-                };
-                step.buckets().place(&settings, owner)
-            })
-        })
     }
 
     fn begin_asking(&mut self, step: &mut GcStep<'_>) -> Progress {
@@ -281,7 +261,7 @@ impl SweepOp {
     fn ask_all_homes(&mut self, step: &mut GcStep<'_>) -> Progress {
         self.stage = Stage::AskingAllHomes;
         let names = self.parts.keys().flat_map(|name| {
-            let homes = homes_to_ask(step, &name.0);
+            let homes = homes_to_ask(step, &name.0, 0);
             homes.into_iter().map(|home| (home, name.clone()))
         });
         self.requests.queue_names(names, GcRequest::Named);

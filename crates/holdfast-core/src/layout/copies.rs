@@ -5,7 +5,7 @@
 //! of one quorum have the same layout, and therefore count the same homes.
 //!
 //! **Invariant**: the default is never written into a row. A row with N=3 follows it, whichever release or gateway has
-//! written that row, and so do deleted buckets, unknown ones, and those that a backup restores.
+//! written that row, and so do deleted buckets, and those that a backup restores.
 
 use alloc::collections::BTreeMap;
 

@@ -38,7 +38,9 @@ const RETRY_MS: u64 = 50;
 /// Returns the filter of the scan, by partition and bucket. The keys of an unknown bucket cannot be repaired, and are
 /// left to the handover.
 fn must_be_read_here(homes: BucketHomes, me: NodeId) -> impl Fn(Partition, BucketId) -> bool {
-    move |partition, id| (homes.known_n(id)).is_some_and(|n| homes.layout.leaves_last_copy_on(me, partition, n))
+    move |partition, id| {
+        (homes.registry.known_n(id)).is_some_and(|n| homes.layout.leaves_last_copy_on(me, partition, n))
+    }
 }
 
 pub(super) struct ReadOwnCopiesOp {

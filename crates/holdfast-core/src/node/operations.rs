@@ -393,8 +393,7 @@ impl NodeDispatch<'_> {
             self.step.anti_entropy_mut().note_damaged_key(place);
         }
         for place in follow_ups.read_repairs {
-            let n = self.step.buckets().n_of(place.bucket);
-            ReadRepairOp::spawn(self.step.anti_entropy_mut(), &place, n);
+            ReadRepairOp::spawn(self.step.anti_entropy_mut(), &place);
         }
         for (row, content_ms) in follow_ups.upload_repairs {
             UploadRepairOp::spawn(self.step.anti_entropy_mut(), row, content_ms);

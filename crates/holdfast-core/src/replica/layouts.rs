@@ -4,6 +4,7 @@
 //! **Invariant**: a node acts on a layout only once it is synced. So a node that has let a new home
 //! copy its rows takes no write of an older layout, also after a power cut.
 
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
 use crate::layout::{Layout, LayoutStamp};
@@ -11,9 +12,9 @@ use crate::replica::buckets::Buckets;
 use crate::replica::disk::Disk;
 use crate::replica::step::Step;
 use crate::types::content::CHUNK_BYTES;
+use crate::types::ids::{BucketId, Partition};
 use crate::types::invariant::invariant;
 use crate::types::paxos::Ballot;
-use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Storage, WriteSeq};
 use crate::wire::format::field::Field;
@@ -49,6 +50,8 @@ pub(crate) struct LayoutState {
     /// Homes may have changed since the last handover ended. So chunks of any partition may be misplaced.
     have_homes_changed: bool,
     restarts: u64,
+    /// Where rows of unknown buckets were written. They may be strays (rule B8).
+    unplaced: BTreeSet<(Partition, BucketId)>,
     /// Set when the handover skips a damaged copy of a chunk, and cleared when a repair restarts the handover.
     has_skipped: bool,
     /// Whether a table had a damaged block when the handover of rows ended.
@@ -89,6 +92,7 @@ impl LayoutState {
             },
             have_homes_changed: !is_done,
             restarts: 0,
+            unplaced: BTreeSet::new(),
             has_skipped: false,
             was_table_damaged: false,
             has_read_own_copies: false,
@@ -256,10 +260,26 @@ impl Layouts<'_> {
     }
 
     /// Restarts the handover of rows if this node writes a row although a layout change has made it a former home.
-    pub(super) fn note_if_stray(&mut self, place: &Place, batch: &mut Batch) {
-        if self.layout().stamp() != LayoutStamp::FOUNDING && !self.buckets().is_home_of(self.me(), place) {
-            self.restart_handover(HandoverStage::Rows);
-            batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
+    pub(super) fn note_if_stray(&mut self, partition: Partition, bucket: BucketId, batch: &mut Batch) {
+        if self.layout().stamp() == LayoutStamp::FOUNDING {
+            return;
+        }
+        match self.buckets().is_home(partition, bucket) {
+            Some(false) => {
+                self.restart_handover(HandoverStage::Rows);
+                batch.remove(Space::Meta, HANDED_OVER_KEY.to_vec());
+            }
+            None if !self.buckets().is_lost(bucket) => _ = self.state.unplaced.insert((partition, bucket)),
+            _ => {}
+        }
+    }
+
+    /// Repeats [`Self::note_if_stray`] for the rows that were written while their bucket was unknown.
+    pub(crate) fn check_unplaced_rows(&mut self) {
+        for (partition, bucket) in core::mem::take(&mut self.state.unplaced) {
+            let mut batch = Batch::default();
+            self.note_if_stray(partition, bucket, &mut batch);
+            self.disk.write_changes(batch);
         }
     }
 

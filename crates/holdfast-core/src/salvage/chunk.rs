@@ -48,8 +48,8 @@ impl ChunkTask {
     /// Whether the key has lost all its former homes, so that its record may still come from another old disk.
     fn may_await_record(&self, step: &ReplicaStep<'_>, place: &Place) -> bool {
         let is_lost = |home: &NodeId| matches!(step.layout().role(*home), None | Some(MemberRole::Gone));
-        let copies = step.buckets().copies_of(place.bucket);
-        (self.offer.disk.as_ref()).is_some_and(|disk| disk.layout.old_list(place.partition, copies).iter().all(is_lost))
+        let known = self.offer.disk.as_ref().zip(step.buckets().known_n(place.bucket));
+        known.is_some_and(|(disk, copies)| disk.layout.old_list(place.partition, copies).iter().all(is_lost))
     }
 
     fn wanted_pieces(&self) -> SalvageOutcome {
@@ -57,11 +57,6 @@ impl ChunkTask {
         pieces.retain(|piece| self.offer.has_failed_read || !self.census.has(*piece));
         SalvageOutcome::WantsPieces(pieces)
     }
-}
-
-fn key_homes(step: &ReplicaStep<'_>, place: &Place) -> Vec<NodeId> {
-    let copies = step.buckets().copies_of(place.bucket);
-    step.layout().homes(place.partition, copies).collect()
 }
 
 impl Task for ChunkTask {
@@ -115,12 +110,12 @@ impl Task for ChunkTask {
                 let Some(place) = step.buckets().place_of(&self.offer.header.owner) else {
                     return Next::Answer(SalvageOutcome::Unneeded);
                 };
-                let homes = key_homes(step, &place);
+                let homes = step.buckets().homes_of(&place);
                 self.stage = Stage::AskingForName(place);
                 Next::Ask(homes)
             }
             Stage::AskingForName(place) => {
-                let is_denied = !self.is_named && 2 * self.denials > key_homes(step, place).len();
+                let is_denied = !self.is_named && 2 * self.denials > step.buckets().homes_of(place).len();
                 Next::Answer(if is_denied && !self.may_await_record(step, place) {
                     SalvageOutcome::Unneeded
                 } else {

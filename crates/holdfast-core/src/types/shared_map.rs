@@ -24,7 +24,7 @@ impl<K, V> Default for SharedMap<K, V> {
 }
 
 impl<K, V> SharedMap<K, V> {
-    fn entries(&self) -> impl Iterator<Item = &(K, V)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &(K, V)> {
         self.pages.iter().flat_map(|page| page.iter())
     }
 

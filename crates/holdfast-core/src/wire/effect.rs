@@ -11,7 +11,7 @@ use crate::layout::{Layout, LayoutRefusal, LayoutStamp};
 use crate::registry::Registry;
 use crate::types::coding::CodingJob;
 use crate::types::event::ClusterEvent;
-use crate::types::ids::{NodeId, ObjectKey};
+use crate::types::ids::{BucketId, NodeId, ObjectKey};
 use crate::types::invariant::DeletionCheck;
 use crate::types::old_copy::OldRecordsCursor;
 use crate::wire::load::{Load, LoadToken};
@@ -95,6 +95,8 @@ pub enum Notice {
     RecordTakenFromFormerHome(ObjectKey),
     /// These running members are too old to connect, so this node refuses requests. Empty: it serves again (rule L8).
     OlderMembers(Vec<NodeId>),
+    /// A majority does not know a bucket of which this node or a peer has data. Those stay where they are (rule B8).
+    BucketLost(BucketId),
     /// A deletion failed its last safety check, so the data stay. `key` is that of the row or chunk on disk.
     DeletionRefused {
         check: DeletionCheck,

@@ -41,6 +41,12 @@ impl Inner {
                 "the record of an object was damaged here, and was replaced by that of a member which hands its data \
                  over. A write that only this node had is lost. Check the disk"
             ),
+            Notice::BucketLost(bucket) => error!(
+                %bucket,
+                "the disks hold data of a bucket that a majority of the nodes does not know. They stay where they are, \
+                 and are not moved when a disk is drained or refilled. To save them, create the bucket again before \
+                 you erase a disk"
+            ),
             Notice::OldRecordsDelayed(cause) => error!(
                 ?cause,
                 "the old records cannot be stored, so this disk keeps trying. Free space on it, or check it"

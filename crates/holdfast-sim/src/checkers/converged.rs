@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdfast_core::bodies::placement::{Placement, chunk_partition};
-use holdfast_core::registry::{N_DEFAULT, Registry};
+use holdfast_core::registry::Registry;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::Manifest;
 use holdfast_core::types::erasure::{Piece, PieceId};
@@ -281,14 +281,8 @@ fn check_side_rows(world: &World, monitor: &mut Monitor, space: Space) {
         let of = monitor.truth.of(key);
         let mut homes: Vec<usize> = of.homes.iter().map(|home| number_of(world, *home)).collect();
         homes.sort_unstable();
-        let mut counted = holders.clone();
-        if of.settings.n < N_DEFAULT {
-            // Before a node knows the bucket, it assumes the default number of homes, so the row
-            // may be on more nodes.
-            counted.retain(|(member, _)| homes.contains(member));
-        }
-        let members: Vec<usize> = counted.iter().map(|(member, _)| *member).collect();
-        let equal = counted.windows(2).all(|pair| pair[0].1 == pair[1].1);
+        let members: Vec<usize> = holders.iter().map(|(member, _)| *member).collect();
+        let equal = holders.windows(2).all(|pair| pair[0].1 == pair[1].1);
         let is_leftover = members.is_empty() && !was_opened(monitor, &row);
         if (members != homes || !equal)
             && !monitor

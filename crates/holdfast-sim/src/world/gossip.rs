@@ -156,6 +156,7 @@ impl World {
             | Notice::OlderMembers(_)
             | Notice::OldRowsNeedSalvage
             | Notice::BeyondRepair(_)
+            | Notice::BucketLost(_)
             | Notice::RecordTakenFromFormerHome(_) => {}
             Notice::DeletionRefused { check, key } => self.report_refused_deletion(monitor, member, check.rule(), key),
         }

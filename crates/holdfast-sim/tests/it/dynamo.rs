@@ -134,7 +134,7 @@ fn section_4_3_a_key_lies_on_its_n_homes_and_its_preference_list_goes_on() {
     assert_eq!(outcome.preference_list, homes);
     assert!(homes.contains(&outcome.coordinator), "a home coordinates");
     for (rank, at) in list.iter().enumerate() {
-        let holds = cluster.nodes[*at].1.rows(Space::Rows).next().is_some();
+        let holds = cluster.object_rows(*at, Space::Rows).next().is_some();
         assert_eq!(holds, rank < 3, "number {rank} of the list");
     }
 }
@@ -229,7 +229,7 @@ fn section_4_5_w_answers_make_a_write_and_r_a_read() {
         "R = 2 of the two that are left, one of which has nothing"
     );
     cluster.settle();
-    let holds = |cluster: &SmallCluster| cluster.nodes[slow].1.rows(Space::Rows).next().is_some();
+    let holds = |cluster: &SmallCluster| cluster.object_rows(slow, Space::Rows).next().is_some();
     assert!(
         holds(&cluster),
         "§5, read repair: the read has brought the stale one up to date"
@@ -254,10 +254,10 @@ fn section_4_6_a_hinted_replica_is_delivered_when_its_home_has_recovered() {
         owed.iter().map(|owed| (owed.home, owed.count)).collect::<Vec<_>>(),
         [(node(a), 1)]
     );
-    assert!(cluster.nodes[a].1.rows(Space::Rows).next().is_none());
+    assert!(cluster.object_rows(a, Space::Rows).next().is_none());
     join_with_all(&mut cluster, a);
     cluster.pass_ms(HANDED_OFF_MS);
-    assert!(cluster.nodes[a].1.rows(Space::Rows).next().is_some(), "A has it");
+    assert!(cluster.object_rows(a, Space::Rows).next().is_some(), "A has it");
     assert!(cluster.nodes[d].0.hints().is_empty(), "and D has deleted it");
     assert_eq!(cluster.nodes[d].1.rows(Space::Hints).count(), 0);
 }
@@ -296,11 +296,11 @@ fn section_4_7_replicas_that_differ_are_made_equal() {
     cluster.part(1, 2);
     client.put(&mut cluster, 0, "pixels", None);
     other.put(&mut cluster, 1, "waves", None);
-    assert_eq!(cluster.nodes[2].1.rows(Space::Rows).count(), 0);
+    assert_eq!(cluster.object_rows(2, Space::Rows).count(), 0);
     cluster.join(0, 2);
     cluster.settle();
     assert_eq!(
-        cluster.nodes[2].1.rows(Space::Rows).count(),
+        cluster.object_rows(2, Space::Rows).count(),
         2,
         "one partner is enough to learn of both"
     );

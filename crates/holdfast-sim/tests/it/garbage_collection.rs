@@ -20,7 +20,7 @@ use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBo
 
 use crate::members::MINUTE_MS;
 use crate::one_key::{
-    chunk, four_nodes_with_bucket, has_chunk, must_put, place, read, register_bucket, roles, row_of, stored, value,
+    chunk, four_nodes, has_chunk, must_put, place, read, register_bucket, roles, row_of, stored, value,
 };
 use crate::planted::{holds_only_without, is_saved_by};
 use crate::small_cluster::{BEGINNING_MS, SmallCluster, chunked_value, key, must_hold, node_at, put, settings};
@@ -167,7 +167,7 @@ fn deletion(name: &str) -> Put {
 #[test]
 fn a_tombstone_stays_while_a_home_lacks_it() {
     for fault in [Planted::TombstonesTimed, Planted::DeadUnasked] {
-        holds_only_without(fault, four_nodes_with_bucket, |cluster, [a, _, c, _]| {
+        holds_only_without(fault, four_nodes, |cluster, [a, _, c, _]| {
             must_put(cluster, 1, a, value("deleted"));
             cluster.delay(move |_, to, message| to == c && matches!(message, Message::Write(_)));
             must_put(cluster, 2, a, deletion("k"));
@@ -197,7 +197,7 @@ const fn gc_request(message: &Message) -> Option<&GcRequest> {
 /// answered. By then the object had been deleted again, and the new tombstone lost its note.
 #[test]
 fn a_tombstone_that_is_written_during_a_collection_keeps_its_note() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, ..]| {
         must_put(cluster, 1, a, object_of_parts("k", 0..1));
         must_put(cluster, 2, a, deletion("k"));
         must_put(cluster, 3, a, value("again"));
@@ -321,7 +321,7 @@ fn a_backlog_is_counted_after_a_restart_and_is_overdue_until_it_is_collected() {
 /// still refused to forget that life, so the key's context never shrank.
 #[test]
 fn a_life_that_a_power_cut_has_ended_is_forgotten() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, b, ..]| {
         must_put(cluster, 1, a, value("earlier life"));
         cluster.cut_power(a);
         // This write raises the tick bound, for which the next one would wait on a stalled disk.
@@ -355,7 +355,7 @@ fn the_backlog_stays_bounded_while_clients_overwrite_500_parts_a_second() {
     const PARTS_PER_MINUTE: u64 = 500 * 60;
     // A part waits a minute for its readers, up to one gate for the next pass, and then for its own gate.
     const BACKLOG_MAX: u64 = 12 * PARTS_PER_MINUTE;
-    let (mut cluster, [a, b, c, _]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, b, c, _]) = four_nodes(None);
     let (began_ms, mut written) = (cluster.passed_ms(), 0);
     while written < 20 * PARTS_PER_MINUTE {
         while written * MINUTE_MS <= (cluster.passed_ms() - began_ms) * PARTS_PER_MINUTE {

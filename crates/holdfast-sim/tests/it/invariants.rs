@@ -12,8 +12,7 @@ use holdfast_core::wire::request::{Put, PutValue};
 
 use crate::members::{MINUTE_MS, edits};
 use crate::one_key::{
-    chunk, etags, four_nodes, four_nodes_with_bucket, has_chunk, must_put, place, put_without, row_of, sloppy_value,
-    stored, value, write_chunk,
+    chunk, etags, four_nodes, has_chunk, must_put, place, put_without, row_of, sloppy_value, stored, value, write_chunk,
 };
 use crate::planted::is_saved_by;
 use crate::small_cluster::{chunked_value, node_at};
@@ -57,7 +56,7 @@ fn a_chunk_stays_unless_every_home_was_asked() {
     is_saved_by(
         DeletionCheck::Garbage,
         Planted::DeadUnasked,
-        four_nodes_with_bucket,
+        four_nodes,
         |cluster, [a, _, c, _]| {
             let mut large = Put {
                 value: chunked_value(),
@@ -84,7 +83,7 @@ fn a_former_home_keeps_what_the_present_ones_have_not_confirmed() {
     is_saved_by(
         DeletionCheck::Handover,
         Planted::DroppedUnconfirmed,
-        four_nodes_with_bucket,
+        four_nodes,
         |cluster, [a, b, ..]| {
             must_put(cluster, 1, a, value("moved"));
             write_chunk(cluster, a);

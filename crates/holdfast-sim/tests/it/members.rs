@@ -3,8 +3,8 @@
 use holdfast_core::layout::LayoutEdit::{Add, Drain, Remove, Replace, Tune};
 use holdfast_core::layout::{LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, MemberRole};
 use holdfast_core::node::{HandoverStage, Input};
-use holdfast_core::registry::{RegistryEntry, system_settings};
-use holdfast_core::types::bucket::{Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict};
+use holdfast_core::registry::{RegistryEntry, bucket_row_key, system_settings};
+use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::erasure::PieceId;
 use holdfast_core::types::ids::{ChunkId, PartId};
@@ -16,6 +16,7 @@ use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBo
 use holdfast_store::memory::StoreEvent;
 use std::collections::BTreeMap;
 
+use crate::one_key::bucket;
 use crate::small_cluster::{SmallCluster, key, node_at, settings};
 
 pub(crate) const MINUTE_MS: u64 = 60_000;
@@ -31,23 +32,15 @@ pub(crate) fn cluster(founders: u64, spares: usize, fault: Option<Planted>) -> S
 }
 
 pub(crate) fn with_bucket_and_spares(mut cluster: SmallCluster, spares: usize) -> SmallCluster {
-    let founders = cluster.nodes.len();
-    let bucket = Bucket {
-        name: "b".into(),
-        settings: BUCKET,
-        owner: String::new(),
-        created_ms: 1,
-        conflict: Conflict::Newest,
-        state: BucketState::Live,
-        deletions: 0,
-        access: BucketAccess::default(),
-        versions: BucketVersions::default(),
+    let system = system_settings(cluster.nodes.len());
+    let Answer::Got(got) = cluster.ask(0, Request::Get(RegistryRow::get(system, bucket_row_key("bucket")))) else {
+        panic!("the registry cannot be read");
     };
-    write(
-        &mut cluster,
-        0,
-        RegistryRow::default().replace(system_settings(founders), &RegistryEntry::Bucket(bucket)),
+    let (row, entry) = (
+        RegistryRow::decode(&got),
+        RegistryEntry::Bucket(bucket("bucket", BUCKET)),
     );
+    write(&mut cluster, 0, row.expect("a row").replace(system, &entry));
     (0..spares).for_each(|_| cluster.add_spare());
     cluster.pass_ms(10_000);
     cluster

@@ -11,12 +11,12 @@ use holdfast_core::wire::request::{
 };
 
 use crate::members::edits;
-use crate::one_key::{etags, four_nodes_with_bucket, must_put, read, sloppy_value, value};
+use crate::one_key::{etags, four_nodes, must_put, read, sloppy_value, value};
 use crate::small_cluster::{SmallCluster, key, member, node_at, settings};
 
 /// The homes of `k` store "first". The fourth node runs an older release, with which they only gossip.
 fn beside_an_older_stand_in() -> (SmallCluster, [usize; 4]) {
-    let (mut cluster, roles @ [a, b, c, old]) = four_nodes_with_bucket(None);
+    let (mut cluster, roles @ [a, b, c, old]) = four_nodes(None);
     must_put(&mut cluster, 1, a, value("first"));
     cluster.nodes[old].0.pretend_format_level(PEER_LEVEL_MIN - 1);
     for home in [a, b, c] {

@@ -45,13 +45,6 @@ pub(crate) fn four_nodes(fault: Option<Planted>) -> (SmallCluster, [usize; 4]) {
     (cluster, roles())
 }
 
-/// The same with the bucket in the registry. Nodes collect no tombstones of an unknown bucket.
-pub(crate) fn four_nodes_with_bucket(fault: Option<Planted>) -> (SmallCluster, [usize; 4]) {
-    let (mut cluster, roles) = four_nodes(fault);
-    register_bucket(&mut cluster, "bucket", settings(2));
-    (cluster, roles)
-}
-
 pub(crate) fn bucket(name: &str, settings: BucketSettings) -> Bucket {
     Bucket {
         name: name.to_owned(),
@@ -72,6 +65,11 @@ pub(crate) fn register_bucket(cluster: &mut SmallCluster, name: &str, settings: 
 
 /// Writes the row of a bucket under this request id, and waits until all nodes have it.
 pub(crate) fn register(cluster: &mut SmallCluster, id: u128, bucket: Bucket) {
+    put_bucket(cluster, id, bucket);
+    cluster.pass_ms(1_000);
+}
+
+pub(crate) fn put_bucket(cluster: &mut SmallCluster, id: u128, bucket: Bucket) {
     let (name, entry) = (&bucket.name.clone(), RegistryEntry::Bucket(bucket));
     let put = Put {
         settings: system_settings(cluster.layout.members().len()),
@@ -87,7 +85,6 @@ pub(crate) fn register(cluster: &mut SmallCluster, id: u128, bucket: Bucket) {
         ..value("")
     };
     must_put(cluster, id, 0, put);
-    cluster.pass_ms(1_000);
 }
 
 pub(crate) fn place(name: &str) -> Place {

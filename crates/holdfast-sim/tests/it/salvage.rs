@@ -2,7 +2,7 @@
 
 use holdfast_core::wire::request::{Answer, Get, List, Listed, Request, SALVAGE_READ, WantedBodies};
 
-use crate::one_key::{four_nodes_with_bucket, must_put, sloppy_value};
+use crate::one_key::{four_nodes, must_put, sloppy_value};
 use crate::small_cluster::{SmallCluster, key, settings};
 
 /// Whether a get and a listing with this request id find the key. `None`: the read fails. Each answer must name a gap.
@@ -33,7 +33,7 @@ fn finds(cluster: &mut SmallCluster, id: u128, at: usize) -> [Option<bool>; 2] {
 
 #[test]
 fn a_home_that_has_restarted_without_a_majority_answers_only_salvage_reads() {
-    let (mut cluster, [a, _, _, d]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, _, _, d]) = four_nodes(None);
     must_put(&mut cluster, 1, a, sloppy_value("left", 2));
     cluster.restart_alone(a);
     cluster.restart_alone(d);
@@ -47,7 +47,7 @@ fn a_home_that_has_restarted_without_a_majority_answers_only_salvage_reads() {
 
 #[test]
 fn a_hint_is_salvaged_when_all_homes_are_lost() {
-    let (mut cluster, [a, b, c, d]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, b, c, d]) = four_nodes(None);
     [b, c].into_iter().for_each(|home| cluster.isolate(home));
     must_put(&mut cluster, 1, a, sloppy_value("hinted", 2));
     cluster.restart_alone(d);

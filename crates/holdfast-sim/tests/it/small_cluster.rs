@@ -27,6 +27,7 @@ use holdfast_sim::uplinks::{Uplinks, WideArea};
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::{ChunkFault, StoreEvent};
 
+use crate::one_key::{bucket, put_bucket};
 use crate::work::Work;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId(9);
@@ -77,6 +78,11 @@ pub(crate) fn put(settings: BucketSettings, key: ObjectKey) -> Request {
         wait_all: false,
         condition: None,
     })
+}
+
+/// Whether a row belongs to the system bucket. Its key begins with the partition and the bucket.
+pub(crate) fn is_of_registry(row_key: &[u8]) -> bool {
+    row_key.get(2..10) == Some(&[0; 8])
 }
 
 /// An object whose body is one chunk of part 7, without a commit deadline.
@@ -203,10 +209,13 @@ impl SmallCluster {
     /// an interval should shorten it.
     pub(crate) fn configured(count: u64, fault: Option<Planted>, configure: fn(&mut NodeConfig)) -> Self {
         let members = (1..=count).map(member);
-        Self::founded(Layout::new(members.collect(), PARTITION_BITS), fault, configure)
+        let mut cluster = Self::founded(Layout::new(members.collect(), PARTITION_BITS), fault, configure);
+        // Nothing of an unknown bucket is repaired (rule B8).
+        put_bucket(&mut cluster, u128::MAX / 2, bucket("bucket", settings(2)));
+        cluster
     }
 
-    /// The cluster of a founding layout, whose ids begin at 1.
+    /// The cluster of a founding layout, whose ids begin at 1. It has no bucket yet.
     pub(crate) fn founded(layout: Layout, fault: Option<Planted>, configure: fn(&mut NodeConfig)) -> Self {
         let (count, layout) = (layout.members().len() as u64, Arc::new(layout));
         let mut cluster = Self {
@@ -265,6 +274,11 @@ impl SmallCluster {
         }
         cluster.settle();
         cluster
+    }
+
+    /// The rows of a space on a node, without those of the registry.
+    pub(crate) fn object_rows(&self, at: usize, space: Space) -> impl Iterator<Item = (&[u8], &Bytes)> {
+        self.nodes[at].1.rows(space).filter(|(key, _)| !is_of_registry(key))
     }
 
     /// The number of fingerprints that do not match the node's disk.

@@ -19,8 +19,8 @@ use crate::replica::rows::multipart::upload_key_of;
 use crate::replica::serve::write::serve_write_multipart;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange};
-use crate::types::ids::{ChunkId, Partition};
-use crate::types::place::{Place, after_key};
+use crate::types::ids::{ChunkId, NodeId, Partition, SYSTEM_BUCKET};
+use crate::types::place::{Place, after_key, bucket_of_row};
 use crate::types::storage::{ReadError, Space};
 use crate::wire::load::Load;
 use crate::wire::message::{ComparisonSubject, Message, MultipartRange, MultipartRow, RangeRows, Refusal};
@@ -80,6 +80,11 @@ pub(super) fn task_for_own(what: ComparisonSubject, key: &[u8]) -> Option<Task> 
     }
 }
 
+/// Whether a member is known to be a home of a row.
+fn is_home_of_row(step: &AntiEntropyStep<'_>, member: NodeId, key: &[u8]) -> bool {
+    Place::parse(key).is_some_and(|(place, _)| step.buckets().homes_of(&place).contains(&member))
+}
+
 impl CompareOp {
     /// Compares the peer's list of a range with this node's rows, and queues a task for each difference.
     pub(super) fn note_difference(
@@ -90,8 +95,11 @@ impl CompareOp {
         theirs: RangeRows,
     ) {
         let Some(what) = self.what() else { return };
-        let theirs: BTreeMap<Vec<u8>, Digest> =
-            theirs.rows.into_iter().filter(|(key, _)| range.contains(key)).collect();
+        // A peer that does not know a bucket may list rows that the two do not share (rule B8).
+        let both_hold = |(partition, id)| step.fingerprints().both_hold(self.peer, partition, id);
+        let is_shared = |key: &[u8]| what == ComparisonSubject::Chunks || bucket_of_row(key).is_some_and(both_hold);
+        let theirs = theirs.rows.into_iter();
+        let theirs = BTreeMap::from_iter(theirs.filter(|(key, _)| range.contains(key) && is_shared(key)));
         let own: BTreeMap<Vec<u8>, Digest> = if own.is_unknown() && what != ComparisonSubject::Chunks {
             read_singly(step, what, theirs.keys())
         } else {
@@ -168,7 +176,8 @@ impl CompareOp {
         if let ComparisonSubject::Rows(space) = what
             && space != Space::Rows
         {
-            self.to_fetch.extend(differ.clone().map(|key| MultipartRange {
+            let wanted = differ.clone().filter(|key| is_home_of_row(step, step.me(), key));
+            self.to_fetch.extend(wanted.map(|key| MultipartRange {
                 space,
                 from: key.clone(),
                 to: after_key(key),
@@ -230,13 +239,8 @@ impl CompareOp {
                 .repair
                 .comparison_progressed(self.peer, step.now().mono_us);
             match task {
-                // Skip keys of unknown buckets: with a guessed N, a repair could leave a record on a non-home for ever.
-                Task::Repair(place)
-                    if step.buckets().known_n(place.bucket).is_none() && step.disk().trust().may_lack_buckets() =>
-                {
-                    self.is_partial = true;
-                }
                 Task::Repair(place) => {
+                    self.sought.retain(|_| place.bucket != SYSTEM_BUCKET);
                     // A repair that began before the first request may have read older copies, so another must follow.
                     let repairing = &step.anti_entropy.repairing;
                     let asked_us = self.first_asked_us.unwrap_or(self.begun_us);
@@ -251,6 +255,7 @@ impl CompareOp {
                         step.anti_entropy.catch_up.key_repair_begun(self.peer, place);
                     } else {
                         step.anti_entropy.seen_siblings.fail(self.peer);
+                        step.anti_entropy.catch_up.comparison_ended(self.peer, false);
                     }
                 }
                 Task::PushMultipart(space, key) => {
@@ -293,7 +298,7 @@ impl CompareOp {
             .chain([(space, key)])
             .filter_map(|(space, key)| step.rows().multipart_row(space, key))
             .collect();
-        if rows.last().is_none_or(|row| row.space != space) {
+        if (rows.last()).is_none_or(|row| row.space != space || !is_home_of_row(step, self.peer, &row.key)) {
             return;
         }
         let message = Message::WriteMultipart {
@@ -357,12 +362,8 @@ impl CompareOp {
         id: ChunkId,
     ) -> Option<Progress> {
         let header = self.count_failure(step.chunks().header(partition, id))?;
-        // Recheck that the peer is a home, because nothing would remove a copy from a non-home. The comparison may have
-        // guessed N: damage can hide a bucket, and a rolled-back disk has its chunks before it knows their buckets.
-        let may_guess = !step.disk().trust().is_filling() && !step.buckets().may_have_forgotten(header.owner.bucket);
-        if !Placement::of_header(step.buckets(), &header).map_or(may_guess, |known| known.is_home(self.peer)) {
-            return None;
-        }
+        // Recheck that the peer is a home, because nothing would remove a copy from a non-home.
+        Placement::of_header(step.buckets(), &header).filter(|placement| placement.is_home(self.peer))?;
         let op = step.new_op();
         self.pushing = Some(self.count_failure(PushChunk::begin(step.replica_mut(), op, partition, id))?);
         self.attempts = 0;

@@ -32,7 +32,8 @@ use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::{Fingerprint, KeyRange};
 use crate::types::garbage::{GcReply, GcRequest};
-use crate::types::ids::NodeId;
+use crate::types::ids::{BucketId, NodeId};
+use crate::types::member::facts::Trust;
 use crate::types::storage::{ReadError, Space};
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, Message, MultipartRange, OpId, Refusal};
@@ -105,6 +106,8 @@ pub(crate) struct CompareOp {
     /// The peer's rows that this node lacks or holds in a different version (rule S2). `None` if there are too many, or
     /// not all are known.
     missing: Option<BTreeSet<MissingRow>>,
+    /// The buckets that were unknown at the start (rule B8). Emptied if the peer's registry may have further rows.
+    sought: Vec<BucketId>,
     /// Some range was not compared or not repaired, because the member could not answer or did not
     /// accept something. Damage on the member's disk does not count: the member asks this node for
     /// everything there.
@@ -148,6 +151,7 @@ impl CompareOp {
             begun_us: step.now().mono_us,
             first_asked_us: None,
             missing: Some(BTreeSet::new()),
+            sought: step.buckets().sought(),
             is_partial: false,
             failed_reads: 0,
             has_corrupt_index: false,
@@ -192,6 +196,10 @@ impl CompareOp {
             }
             Err(_) => Fingerprint::UNKNOWN,
         };
+        // Chunks of unknown buckets are not sent (rule B8). A damaged block hides a bucket until the rows are set aside,
+        // which may wait for the refill that waits for this comparison (rule R3).
+        self.is_partial |=
+            what == ComparisonSubject::Chunks && step.buckets().seeks_bucket() && !step.disk().has_lasting_damage();
         if own.is_unknown() {
             return self.next_damaged(step, what, range);
         }
@@ -254,6 +262,10 @@ impl CompareOp {
             if !self.is_partial {
                 step.anti_entropy.catch_up.records_compared(self.peer);
                 step.note_equal_records();
+            }
+            for id in core::mem::take(&mut self.sought) {
+                let is_sound = step.disk().trust_of(self.peer) == Some(Trust::Sound);
+                step.buckets_mut().note_unknown_to(self.peer, is_sound, id);
             }
             self.stage += 1;
             if self.what() == Some(ComparisonSubject::Chunks) && !self.is_partial && self.missing.is_some() {
@@ -333,7 +345,7 @@ impl CompareOp {
                 self.push_all(step, &range, own)
             }
             Err(refusal) => {
-                self.missing = None;
+                (self.missing, self.sought) = (None, Vec::new());
                 self.is_partial |= refusal != Refusal::Damaged;
                 self.next(step)
             }

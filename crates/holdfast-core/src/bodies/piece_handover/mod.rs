@@ -219,7 +219,7 @@ impl PieceHandover {
                 offer.shortage = Some(Shortage::Unexplained);
             }
             let asked = self.short_parts(step).into_iter();
-            self.awaited = asked.flat_map(|(place, _)| key_homes(step, &place)).collect();
+            self.awaited = asked.flat_map(|(place, _)| step.buckets().homes_of(&place)).collect();
             (self.stage, self.questions, self.silent) = (Stage::Explain, 0, BTreeSet::new());
         }
         if self.stage == Stage::Explain && self.has_asked_all(step) {
@@ -252,7 +252,7 @@ impl PieceHandover {
             return step.ask_about_piece(node, self.op, PieceRequest::Confirm(pieces));
         }
         let mut parts = self.short_parts(step);
-        parts.retain(|(place, _)| key_homes(step, place).contains(&node));
+        parts.retain(|(place, _)| step.buckets().homes_of(place).contains(&node));
         let (op, ask) = (self.op, GcRequest::Named(parts));
         step.send(node, Message::GcRequest { op, ask }, About::default());
     }
@@ -409,7 +409,7 @@ impl PieceHandover {
         for offer in self.offers.iter_mut().filter(|offer| offer.shortage.is_some()) {
             let header = &offer.chunk.header;
             let place = step.buckets().place_of(&header.owner);
-            let asked = place.map_or_else(Vec::new, |place| key_homes(step, &place));
+            let asked = place.map_or_else(Vec::new, |place| step.buckets().homes_of(&place));
             let silent_count = asked.iter().filter(|home| self.silent.contains(home)).count();
             if offer.is_out_of_reach {
                 // An unreachable chunk is never dropped or abandoned here, so a majority of the key's homes will do.
@@ -478,9 +478,4 @@ impl PieceHandover {
         step.chunks_mut().remove_pieces(ChunkWaiter::Own(self.op), strays);
         None
     }
-}
-
-fn key_homes(step: &ReplicaStep<'_>, place: &Place) -> Vec<NodeId> {
-    let copies = step.buckets().copies_of(place.bucket);
-    step.layout().homes(place.partition, copies).collect()
 }

@@ -403,11 +403,7 @@ impl GetOp {
             return self.ask_for_all_bodies(step);
         }
         if self.homes_differ() || matches!(self.refusal, Some(Refusal::Damaged)) {
-            ReadRepairOp::spawn(
-                step.anti_entropy_mut(),
-                &self.place.of_version(version),
-                self.settings.n,
-            );
+            ReadRepairOp::spawn(step.anti_entropy_mut(), &self.place.of_version(version));
         }
         let clocks = self.copies.iter().map(|(home, record)| {
             (

@@ -128,11 +128,7 @@ impl GetOp {
         };
         let version = asked.search.settle(&answers).or_else(|| believed(&asked.search));
         for removed in &asked.search.question.skipped[skipped..] {
-            ReadRepairOp::spawn(
-                step.anti_entropy_mut(),
-                &self.place.of_version(*removed),
-                self.settings.n,
-            );
+            ReadRepairOp::spawn(step.anti_entropy_mut(), &self.place.of_version(*removed));
         }
         version
     }

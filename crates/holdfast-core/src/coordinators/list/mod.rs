@@ -289,6 +289,7 @@ impl ListOp {
         let cursor = self.cursor(at);
         step.disk()
             .refuse_read(cursor.partition, walk.bucket, self.is_salvage())?;
+        step.rows().refuse_if_role_unknown(cursor.partition, walk.bucket)?;
         let rows = if cursor.known.is_some() {
             step.rows_mut().serve_walk(walk, &cursor)?
         } else {
@@ -318,11 +319,7 @@ impl ListOp {
                         key: key.clone(),
                         version: *version,
                     };
-                    self.repairs += usize::from(ReadRepairOp::spawn(
-                        step.anti_entropy_mut(),
-                        &place,
-                        self.list.settings.n,
-                    ));
+                    self.repairs += usize::from(ReadRepairOp::spawn(step.anti_entropy_mut(), &place));
                 }
             }
             self.feeds[shard].feed(merged);

@@ -17,7 +17,7 @@ use crate::replica::serve::loads::load_for_request;
 use crate::replica::serve::serve;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
-use crate::types::quorum::{QuorumState, Vote};
+use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Envelope, Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
@@ -91,8 +91,11 @@ impl CoordinatorStep<'_> {
     /// Whether this node is no longer a home of the round's key. It then keeps its proposal until the handover, but
     /// gets no commit, and no read counts its copy.
     fn is_former_home(&self, round: &AwaitedRound) -> bool {
-        let copies = self.buckets().known_n(round.place.bucket);
-        copies.is_some_and(|n| !self.layout().is_home(self.me(), round.place.partition, n))
+        self.buckets().is_home(round.place.partition, round.place.bucket) == Some(false)
+    }
+
+    fn voters_of(&self, round: &AwaitedRound) -> Option<Tally> {
+        Some(self.voters(&round.place, self.buckets().known_n(round.place.bucket)?.n))
     }
 
     fn delay(&mut self, rounds: Vec<AwaitedRound>, wait_ms: u64, read: WaitingRead) {
@@ -124,10 +127,7 @@ fn abstain(step: &mut CoordinatorStep<'_>, to: NodeId, read: &Message) {
 
 impl StrictReadOp {
     fn is_left_to_others(&self, step: &CoordinatorStep<'_>) -> bool {
-        let others_suffice = |round: &AwaitedRound| {
-            let voters = step.voters(&round.place, step.buckets().n_of(round.place.bucket));
-            voters.possible() > voters.needed()
-        };
+        let others_suffice = |round| step.voters_of(round).is_some_and(|all| all.possible() > all.needed());
         matches!(self.read, Some(WaitingRead::Own(..)))
             && step.now().mono_us >= self.begun_us + SKIP_OWN_AFTER_US
             && self.rounds.iter().all(others_suffice)
@@ -135,9 +135,9 @@ impl StrictReadOp {
 
     /// The error for a read that waits in vain for a round: no majority is up, or the deadline has passed.
     fn fault(&self, step: &CoordinatorStep<'_>, round: &AwaitedRound) -> Option<ReadFault> {
-        let voters = step.voters(&round.place, step.buckets().n_of(round.place.bucket));
-        let needed = voters.needed() as u8;
-        if voters.verdict() == QuorumState::Unreachable {
+        let voters = step.voters_of(round);
+        let needed = voters.as_ref().map_or(0, Tally::needed) as u8;
+        if let Some(voters) = voters.filter(|voters| voters.verdict() == QuorumState::Unreachable) {
             return Some(ReadFault::Unavailable {
                 needed,
                 reached: voters.possible() as u8,

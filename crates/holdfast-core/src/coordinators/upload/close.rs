@@ -122,7 +122,7 @@ impl UploadOp {
     pub(super) fn check_completion(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.was_completed = true;
         let place = self.completed_place(step);
-        ReadRepairOp::spawn(step.anti_entropy_mut(), &place, self.settings.n);
+        ReadRepairOp::spawn(step.anti_entropy_mut(), &place);
         Progress::Until(step.now().after_ms(RECHECK_MS).min(self.deadline_us))
     }
 

@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 use crate::gc::grace::Grace;
 use crate::gc::requests::homes_to_ask;
 use crate::gc::{GcStep, body_wait_ms};
-use crate::registry::N_DEFAULT;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::garbage::GarbageBody;
@@ -16,23 +15,12 @@ use crate::types::place::Place;
 /// most this many homes.
 const EARLIER_HOMES_MAX: usize = 2;
 
-/// How many homes the key of this garbage has, and which nodes to ask. At least the default number of homes is asked,
-/// because a node that did not know the bucket yet may have assumed that number.
+/// How many homes the key of this garbage has, and which nodes to ask.
 pub(super) fn homes_of_garbage(step: &GcStep<'_>, place: &Place, body: &GarbageBody) -> (u8, Vec<NodeId>) {
-    if body.homes == 0 {
-        return (u8::MAX, homes_to_ask(step, place));
-    }
-    let Some(bucket) = step.buckets().registry().bucket_by_id(place.bucket) else {
-        // Asks all members: if a release before 0.4.0 reused the bucket's name, rows may lie beyond the note's homes.
-        return (body.homes, homes_to_ask(step, place));
-    };
-    let n = bucket.settings.n;
-    let asked = step
-        .layout()
-        .n_of(place.copies(n))
-        .into_iter()
-        .fold(body.homes.max(N_DEFAULT), u8::max);
-    (n, step.layout().homes(place.partition, asked).collect())
+    let known = step.buckets().registry().bucket_by_id(place.bucket);
+    let n = known.map_or(body.homes, |bucket| bucket.settings.n);
+    let asked = homes_to_ask(step, place, body.homes);
+    (if body.homes == 0 { u8::MAX } else { n }, asked)
 }
 
 /// The times, in Unix milliseconds, that decide which garbage is old enough to be collected.

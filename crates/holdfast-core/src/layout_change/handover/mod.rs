@@ -104,11 +104,10 @@ impl Offer {
 
 /// Drops a row if this node is not its home by the present layout and registry. Returns whether the row is gone.
 fn drop_row(step: &mut LayoutStep<'_>, space: Space, key: &[u8]) -> bool {
-    let is_former_home = bucket_of_row(key).is_some_and(|(partition, bucket)| {
-        // Assumes N=1 if damage has just cost this node the bucket's registry row: only the first home is certain.
-        let copies = step.buckets().known_n(bucket).unwrap_or_else(|| 1.into());
-        !step.layout().is_joint() && !step.layout().is_home(step.me(), partition, copies)
-    });
+    let Some(is_home) = bucket_of_row(key).and_then(|(partition, id)| step.buckets().is_home(partition, id)) else {
+        return false;
+    };
+    let is_former_home = !step.layout().is_joint() && !is_home;
     step.permits_deletion(DeletionCheck::Handover, is_former_home, || key.to_vec())
         && step.replica_mut().drop_moved(space, key).is_ok()
 }

@@ -7,7 +7,7 @@ use crate::bodies::hints::redirect_chunk_hint;
 use crate::bodies::piece_handover::{PieceHandover, Scope};
 use crate::layout_change::LayoutStep;
 use crate::layout_change::handover::remains::digest_of_remains;
-use crate::layout_change::handover::{HandoverOp, Offer, PageTask, STALLED_WALKS_MAX, WALK, drop_row};
+use crate::layout_change::handover::{HandoverOp, Offer, PageTask, WALK, drop_row};
 use crate::replica::buckets::BucketHomes;
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::fingerprints::COMPARED_SPACES;
@@ -18,7 +18,6 @@ use crate::replica::rows::moved::{HiddenRows, UNREADABLE, load_for_moved_row, lo
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{BucketId, NodeId, Partition};
-use crate::types::old_copy::GIVEN_UP_PREFIX;
 use crate::types::place::{Place, bucket_of_row};
 use crate::types::planted::Planted;
 use crate::types::storage::Space;
@@ -29,8 +28,8 @@ use crate::wire::operation::{OperationEvent, Progress};
 /// Returns the filter of a handover's scan, by partition and bucket. A joint layout drops no rows: it may be cancelled.
 fn wanted_rows(homes: BucketHomes, me: NodeId, is_hint: bool) -> impl Fn(Partition, BucketId) -> bool {
     move |partition, id| {
-        let layout = &homes.layout;
-        is_hint || !layout.is_joint() && homes.known_n(id).is_none_or(|n| !layout.is_home(me, partition, n))
+        let may_move = || (homes.registry.known_n(id)).is_none_or(|n| !homes.layout.is_home(me, partition, n));
+        is_hint || !homes.layout.is_joint() && !homes.lost.contains(&id) && may_move()
     }
 }
 
@@ -112,10 +111,7 @@ impl HandoverOp {
                 digest == UNREADABLE || Self::redirect_hint(step, space, &key).is_some()
             } else {
                 // Drops acceptor states, which the new homes have copied, and unreadable rows that are useless.
-                match step.buckets().known_n(bucket) {
-                    Some(_) => drop_row(step, space, &key),
-                    None => !self.waits_for_unknown_buckets(step),
-                }
+                drop_row(step, space, &key)
             };
             if !is_finished {
                 self.walk.left += 1;
@@ -169,18 +165,10 @@ impl HandoverOp {
         self.wait_until(step.now().mono_us)
     }
 
-    /// A bucket is usually unknown only until the registry has spread. After a giving up it may be lost for good, so a
-    /// member that stays then leaves its data in place, once several scans have waited in vain (rule U2).
-    fn waits_for_unknown_buckets(&self, step: &LayoutStep<'_>) -> bool {
-        self.stalled_walks < STALLED_WALKS_MAX
-            || !step.layout().is_serving(step.me())
-            || step.buckets().registry().settings(GIVEN_UP_PREFIX).next().is_none()
-    }
-
     /// Queues a row or chunk for handover to `homes`. If they are unknown, it waits for the next scan.
     fn offer(&mut self, step: &LayoutStep<'_>, homes: Option<&[NodeId]>, (key, digest): (Vec<u8>, Digest), bytes: u64) {
         let Some(homes) = homes else {
-            self.walk.left += u64::from(self.waits_for_unknown_buckets(step));
+            self.walk.left += 1;
             return;
         };
         let homes = homes.iter().map(|home| (*home, (*home == step.me()).then_some(true)));

@@ -340,7 +340,8 @@ impl Acceptor<'_> {
         for place in Vec::from_iter(idle.cloned()) {
             match self.buckets().known_n(place.bucket) {
                 Some(copies) => RejoinOp::spawn_for_key(self, &place, copies.n),
-                None => _ = self.state.damaged.remove(&place),
+                None if self.buckets().is_lost(place.bucket) => _ = self.state.damaged.remove(&place),
+                None => {}
             }
         }
     }

@@ -1,16 +1,19 @@
 //! What this node knows of buckets: its cached registry, and what follows from a bucket's settings, such as
 //! the place of a key, its homes and its quorum (rules B1 to B5). `registry_rows.rs` keeps the cache equal
 //! to the disk.
+//!
+//! **Invariant**: no N is assumed for an unknown bucket. A lookup that fails makes comparisons seek it (rule B8).
 
 mod registry_rows;
 
 pub(in crate::replica) use registry_rows::{copy_without_round, read_entry};
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cell::RefCell;
 
-use crate::layout::Layout;
+use crate::layout::{Layout, MemberRole, N_ALL};
 use crate::registry::{N_DEFAULT, Registry};
 use crate::registry_history::RegistryHistory;
 use crate::replica::step::{Io, Step};
@@ -21,9 +24,11 @@ use crate::types::import::ImportState;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{Tally, majority};
+use crate::wire::effect::{Effect, Notice};
 use crate::wire::message::Refusal;
 
 /// The registry in memory, as decoded from this node's rows.
+#[derive(Default)]
 pub(crate) struct RegistryCache {
     registry: Arc<Registry>,
     history: RegistryHistory,
@@ -33,6 +38,11 @@ pub(crate) struct RegistryCache {
     entries_damaged: Vec<Place>,
     /// Damage has cut the scan of the registry short, so the rows behind it are unknown until it is repaired.
     is_registry_cut: bool,
+    /// The unknown buckets for which work waits, each with the members that do not know it either, and whether those
+    /// were sound. Lookups take a shared reference, hence the cell.
+    sought: RefCell<BTreeMap<BucketId, BTreeMap<NodeId, bool>>>,
+    /// The buckets that a majority does not know either.
+    lost: BTreeSet<BucketId>,
 }
 
 impl RegistryCache {
@@ -129,13 +139,13 @@ impl Buckets<'_> {
         bucket.map_or(0, |bucket| bucket.versions.changed_in)
     }
 
-    /// The place of the object that owns a chunk, or `None` if its bucket, which defines the sharding, is unknown.
+    /// The place of the object that owns a chunk, or `None` if its bucket is unknown, or its name was reused.
     pub(crate) fn place_of(&self, owner: &ObjectKey) -> Option<Place> {
         let bucket = self.state.registry.bucket_by_id(owner.bucket)?;
         Some(self.place(&bucket.settings, owner))
     }
 
-    /// The values of N that buckets use, and the default N for unknown buckets. In a joint layout, the old values.
+    /// The values of N that buckets use, and the default N, which a new one may get. In a joint layout, the old values.
     pub(super) fn copies_in_use(&self) -> BTreeSet<u8> {
         self.registry()
             .quorums(self.layout())
@@ -164,9 +174,49 @@ impl Buckets<'_> {
             .fold(self.layout().default_n()[0], u8::max)
     }
 
-    /// The N of a bucket. `None`: this node has not heard of the bucket yet.
+    /// The N of a bucket. `None`: the bucket is unknown, so the caller must leave its work unfinished (rule B8).
     pub(crate) fn known_n(&self, id: BucketId) -> Option<Copies> {
-        known_n(self.registry(), id)
+        let known = self.registry().known_n(id);
+        if known.is_none() && !self.is_lost(id) {
+            self.state.sought.borrow_mut().entry(id).or_default();
+        }
+        known
+    }
+
+    /// The N by which a repair finds the copies of a key. Those of a lost bucket may lie on any member.
+    pub(crate) fn n_to_repair(&self, id: BucketId) -> Option<u8> {
+        (self.known_n(id).map(|copies| copies.n)).or_else(|| self.is_lost(id).then_some(N_ALL))
+    }
+
+    /// Whether a majority does not know the bucket. Its data then stay where they are, and no work waits for them.
+    pub(crate) fn is_lost(&self, id: BucketId) -> bool {
+        self.state.lost.contains(&id)
+    }
+
+    pub(crate) fn seeks_bucket(&self) -> bool {
+        !self.state.sought.borrow().is_empty()
+    }
+
+    pub(crate) fn sought(&self) -> Vec<BucketId> {
+        self.state.sought.borrow().keys().copied().collect()
+    }
+
+    /// Records that a member does not know a bucket, which is lost once a majority does not. A member that is not sound
+    /// may have forgotten it, and counts only if all members agree.
+    pub(crate) fn note_unknown_to(&mut self, member: NodeId, is_sound: bool, id: BucketId) {
+        let (layout, is_damaged) = (self.layout(), self.state.is_damaged());
+        let Some(deniers) = self.state.sought.get_mut().get_mut(&id).filter(|_| !is_damaged) else {
+            return;
+        };
+        deniers.insert(member, is_sound);
+        let agrees = |node| deniers.contains_key(&node) || layout.role(node) == Some(MemberRole::Gone);
+        if layout.has_voter_majority(|voter| deniers.get(voter) == Some(&true))
+            || layout.members().iter().all(|member| agrees(member.id))
+        {
+            self.state.sought.get_mut().remove(&id);
+            self.state.lost.insert(id);
+            self.emit(Effect::Notice(Notice::BucketLost(id)));
+        }
     }
 
     /// A snapshot of the layout and the registry, so that a load on another thread can decide which rows to skip.
@@ -174,13 +224,19 @@ impl Buckets<'_> {
         BucketHomes {
             layout: self.config().layout.clone(),
             registry: self.state.registry.clone(),
+            lost: self.state.lost.clone(),
         }
     }
 
-    /// Whether a node is a home of a key, as far as this node knows the bucket.
-    pub(super) fn is_home_of(&self, node: NodeId, place: &Place) -> bool {
-        self.layout()
-            .is_home(node, place.partition, self.copies_of(place.bucket))
+    /// Whether this node is a home of a bucket's keys in a partition, or `None` if the bucket is unknown.
+    pub(crate) fn is_home(&self, partition: Partition, id: BucketId) -> Option<bool> {
+        Some(self.layout().is_home(self.me(), partition, self.known_n(id)?))
+    }
+
+    /// The homes of a key. There are none if its bucket is unknown.
+    pub(crate) fn homes_of(&self, place: &Place) -> Vec<NodeId> {
+        let copies = self.known_n(place.bucket);
+        copies.map_or_else(Vec::new, |n| self.layout().homes(place.partition, n).collect())
     }
 
     pub(crate) fn place(&self, settings: &BucketSettings, key: &ObjectKey) -> Place {
@@ -216,45 +272,21 @@ impl Buckets<'_> {
         let tally = self.tally(partition, settings, settings.w);
         tally.with_zone_rule(self.layout().settings().zones.rule)
     }
-
-    pub(crate) fn copies_of(&self, bucket: BucketId) -> Copies {
-        Copies::of(bucket, self.n_of(bucket))
-    }
-
-    /// The N that a bucket's registry row stores. To look up homes, use [`Self::copies_of`].
-    pub(crate) fn n_of(&self, bucket: BucketId) -> u8 {
-        self.registry().n_of(bucket)
-    }
 }
 
 /// A snapshot of the layout and the registry, from which a key's homes can be computed without the node.
 #[derive(Clone, Eq)]
 pub(crate) struct BucketHomes {
     pub(crate) layout: Arc<Layout>,
-    registry: Arc<Registry>,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) lost: BTreeSet<BucketId>,
 }
 
 /// Ignores access keys and cluster settings, or every change of one would make a scan load its rows again.
 impl PartialEq for BucketHomes {
     fn eq(&self, other: &Self) -> bool {
         let has_same_buckets = || (self.registry.all_bucket_settings()).eq(other.registry.all_bucket_settings());
-        self.layout.stamp() == other.layout.stamp()
+        (self.layout.stamp(), &self.lost) == (other.layout.stamp(), &other.lost)
             && (Arc::ptr_eq(&self.registry, &other.registry) || has_same_buckets())
     }
-}
-
-impl BucketHomes {
-    /// The N of a bucket, or `None` if the bucket is unknown. See [`Buckets::known_n`].
-    pub(crate) fn known_n(&self, id: BucketId) -> Option<Copies> {
-        known_n(&self.registry, id)
-    }
-
-    pub(crate) fn copies_of(&self, id: BucketId) -> Copies {
-        Copies::of(id, self.registry.n_of(id))
-    }
-}
-
-fn known_n(registry: &Registry, id: BucketId) -> Option<Copies> {
-    let is_known = id == SYSTEM_BUCKET || registry.settings_of(id).is_some();
-    is_known.then(|| Copies::of(id, registry.n_of(id)))
 }

@@ -1,7 +1,6 @@
 //! Keeps the cached registry equal to the rows of the system bucket (rule B3).
 //!
-//! While some of those rows are damaged, this node may not know a bucket, or how many homes its keys
-//! have. `anti_entropy/damaged_registry.rs` repairs them.
+//! `anti_entropy/damaged_registry.rs` repairs the rows that are damaged.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -13,7 +12,7 @@ use crate::registry_history::RegistryHistory;
 use crate::replica::buckets::{Buckets, RegistryCache};
 use crate::replica::step::Step;
 use crate::types::content::{BodyForm, Content, Revision, SiblingKind};
-use crate::types::ids::{BucketId, Dot, RequestId, SYSTEM_BUCKET, Tick};
+use crate::types::ids::{Dot, RequestId, SYSTEM_BUCKET, Tick};
 use crate::types::paxos::round_dot;
 use crate::types::place::{Place, after_prefix, shard_prefix};
 use crate::types::record::{Record, Sibling};
@@ -34,8 +33,8 @@ impl Buckets<'_> {
             // Replace the list of damaged registry rows too, because the newly readable range may contain further ones.
             self.state.is_registry_cut = read.is_registry_cut;
             self.state.entries_damaged = read.entries_damaged;
-            (self.state.registry, self.state.history) = (read.registry, read.history);
-            self.emit(Effect::RegistryChanged(self.state.registry.clone()));
+            self.state.history = read.history;
+            self.publish(read.registry);
         }
         let Some(newest) = record.visible() else { return };
         let body = self.io().storage.get(Space::Bodies, &place.body_key(newest.dot));
@@ -55,28 +54,23 @@ impl Buckets<'_> {
                 }
             }
         }
-        self.state.registry = Arc::new(registry);
-        self.emit(Effect::RegistryChanged(self.state.registry.clone()));
+        self.publish(Arc::new(registry));
     }
 
-    /// Whether this node's registry rows are damaged, so that it may not know all buckets.
-    pub(crate) const fn is_registry_damaged(&self) -> bool {
-        self.state.is_damaged()
-    }
-
-    /// Whether a bucket is unknown and registry damage may be the reason. This node then cannot tell if it is a home.
-    pub(crate) fn may_have_forgotten(&self, bucket: BucketId) -> bool {
-        let is_known = bucket == SYSTEM_BUCKET || self.state.registry.bucket_by_id(bucket).is_some();
-        !is_known && self.is_registry_damaged() && !self.state.registry.is_past(bucket)
+    fn publish(&mut self, registry: Arc<Registry>) {
+        (self.state.sought.get_mut()).retain(|id, _| registry.known_n(*id).is_none());
+        self.state.lost.retain(|id| registry.known_n(*id).is_none());
+        self.state.registry = registry.clone();
+        self.emit(Effect::RegistryChanged(registry));
     }
 
     pub(crate) fn damaged_entries(&self) -> &[Place] {
         &self.state.entries_damaged
     }
 
-    /// Whether damage hides which rows the registry has.
-    pub(crate) const fn is_registry_cut(&self) -> bool {
-        self.state.is_registry_cut
+    /// Whether the registry may lack rows that only a comparison can find, because this node cannot name them.
+    pub(crate) fn may_lack_rows(&self) -> bool {
+        self.state.is_registry_cut || self.seeks_bucket()
     }
 }
 
@@ -109,6 +103,7 @@ impl RegistryCache {
             entries_unreadable: damaged.len() as u64 + u64::from(is_cut),
             entries_damaged: damaged,
             is_registry_cut: is_cut,
+            ..Self::default()
         })
     }
 }

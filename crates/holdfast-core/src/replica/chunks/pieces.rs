@@ -24,8 +24,6 @@ pub(crate) struct Worklist {
     pub(crate) count: u64,
     /// How many listed strays no home needed in the last pass. Empty slots, conflicts or lost pieces keep them here.
     pub(crate) unawaited: u64,
-    /// The strays of the last pass whose bucket this node does not know, so that it cannot tell their homes.
-    pub(crate) without_bucket: u64,
     /// The number of rows that were added to the worklist since this process started.
     pub(crate) added: u64,
     /// When the next pass over the strays may begin, in monotonic microseconds.

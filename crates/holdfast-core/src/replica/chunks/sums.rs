@@ -33,7 +33,8 @@ pub(crate) const SEGMENT_CHUNKS_MAX: usize = 2 * SEGMENT_CHUNKS;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PieceClass {
     /// The number of copies, in place of the bucket. With many buckets, each chunk would otherwise be its own class.
-    pub(crate) copies: Copies,
+    /// `None` for all unknown buckets.
+    pub(crate) copies: Option<Copies>,
     pub(crate) piece: Piece,
     /// The most data fragments (k) of any erasure code in use that these chunks are long enough for, or 0.
     pub(crate) k_max: u8,
@@ -130,7 +131,7 @@ pub(crate) struct ChunkSums {
     /// The segments of a partition are in order, and the last one ends at [`LAST_ID`].
     segments: BTreeMap<Partition, Vec<ChunkSegment>>,
     /// The number of copies that each bucket had when its pieces were added to the chunk fingerprints.
-    copies: BTreeMap<BucketId, Copies>,
+    copies: BTreeMap<BucketId, Option<Copies>>,
     /// The k of each erasure code that was in use when the fingerprints were computed.
     ks: Vec<u8>,
     /// The number of segments whose fingerprints did not match the chunk index when it was read again.
@@ -173,8 +174,8 @@ impl Chunks<'_> {
         })
     }
 
-    fn present_copies(&self, bucket: BucketId) -> Copies {
-        self.layout().common_copies(self.buckets.copies_of(bucket))
+    fn present_copies(&self, bucket: BucketId) -> Option<Copies> {
+        Some(self.layout().common_copies(self.buckets.known_n(bucket)?))
     }
 
     /// Drops all chunk fingerprints if the layout or the registry has changed their classes. Returns whether it did.

@@ -302,8 +302,9 @@ impl Disk<'_> {
     pub(in crate::replica) fn takes_old_record(&self, place: &Place) -> bool {
         let bucket = self.buckets().registry().bucket_by_id(place.bucket);
         self.state.refill.giving_up == GivingUp::TakingOldRecords(self.layout().stamp())
-            && bucket.is_some_and(|bucket| bucket.state != BucketState::Deleted)
-            && self.lacks_sound_home(place.partition, self.buckets().copies_of(place.bucket))
+            && bucket.is_some_and(|of| {
+                of.state != BucketState::Deleted && self.lacks_sound_home(place.partition, of.settings.copies())
+            })
     }
 
     /// Continues after a page of old records is synced: reads the page at `next`, or ends the refill if that is `None`.

@@ -24,7 +24,7 @@ use crate::replica::step::Step;
 use crate::types::announcement::{Announcement, PriorKnowledge};
 use crate::types::bucket::Copies;
 use crate::types::event::ClusterEvent;
-use crate::types::ids::{ActorId, BucketId, NodeId, Partition, SYSTEM_BUCKET, Tick};
+use crate::types::ids::{ActorId, BucketId, NodeId, Partition, Tick};
 use crate::types::invariant::invariant;
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
@@ -72,8 +72,6 @@ pub(crate) struct DiskTrust {
 struct Filling {
     /// Only comparisons that begin at or after this time count for the refill, in monotonic microseconds.
     from_us: Option<u64>,
-    /// Whether a comparison that counts for the refill has covered all rows, and with them the registry.
-    has_registry: bool,
     /// For each member, the rows that this node lacked in the last comparison that counted for the refill.
     missing: BTreeMap<NodeId, BTreeSet<MissingRow>>,
     /// Members whose rows are all here, and whose acceptor states are being copied (rule C6).
@@ -159,11 +157,6 @@ impl DiskTrust {
             .is_some_and(|filling| filling.done.contains(&node) || filling.damaged.is_exhausted(node))
     }
 
-    /// Whether the disk is being refilled, and no comparison that counts for the refill has brought the registry yet.
-    pub(crate) fn may_lack_buckets(&self) -> bool {
-        (self.filling.as_ref()).is_some_and(|filling| !filling.has_registry)
-    }
-
     /// The time from which comparisons count for the refill, in monotonic microseconds.
     pub(crate) fn fills_from_us(&self) -> Option<u64> {
         self.filling.as_ref().and_then(|filling| filling.from_us)
@@ -196,13 +189,7 @@ impl Disk<'_> {
     /// forgotten some. Hints were given to this disk itself, so they can be trusted unless the disk
     /// may be an old copy. If the bucket is unknown, this node may be one of its homes.
     pub(crate) fn refuse_if_abstaining(&self, partition: Partition, bucket: BucketId) -> Result<(), Refusal> {
-        let may_be_home = || {
-            let is_known = bucket == SYSTEM_BUCKET || self.buckets().registry().bucket_by_id(bucket).is_some();
-            !is_known
-                || self
-                    .layout()
-                    .is_home(self.me(), partition, self.buckets().copies_of(bucket))
-        };
+        let may_be_home = || self.buckets().is_home(partition, bucket) != Some(false);
         if self.abstains() && !self.reads_in_half() && (!self.state.trust.is_confirmed() || may_be_home()) {
             Err(Refusal::Abstains)
         } else {
@@ -389,13 +376,14 @@ impl Disk<'_> {
     pub(crate) fn compared(&mut self, node: NodeId, begun_us: u64, missing: Option<BTreeSet<MissingRow>>) -> bool {
         // A comparison with a member that is refilling or unconfirmed does not count, because it may lack rows itself.
         let is_sound = self.trust_of(node) == Some(Trust::Sound);
-        let is_damaged = (self.membership().gossip.facts_of(node)).is_some_and(|facts| facts.pieces.is_damaged);
+        // Rows also stay missing while too few sound members are up to say whether their bucket is lost (rule B8).
+        let may_stall = (self.membership().gossip.facts_of(node)).is_some_and(|facts| facts.pieces.is_damaged)
+            || self.buckets().seeks_bucket();
         let now_us = self.now().mono_us;
         let Some(filling) = &mut self.state.trust.filling else {
             return false;
         };
         let counts = is_sound && filling.from_us.is_some_and(|from_us| begun_us >= from_us);
-        filling.has_registry |= counts;
         let (Some(missing), true) = (missing, counts) else {
             return false;
         };
@@ -406,7 +394,7 @@ impl Disk<'_> {
         }
         let now = &filling.missing[&node];
         let lasting_count = before.map(|before| before.intersection(now).count());
-        let is_copied = if let Some(count @ 1..) = lasting_count.filter(|_| is_damaged) {
+        let is_copied = if let Some(count @ 1..) = lasting_count.filter(|_| may_stall) {
             filling.damaged.note_missing(node, count, now_us)
         } else {
             filling.damaged.forget(node);

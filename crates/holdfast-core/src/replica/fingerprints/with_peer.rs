@@ -12,10 +12,11 @@ use crate::wire::load::Load;
 use crate::wire::message::{RangeRows, Refusal};
 
 impl Fingerprints<'_> {
-    /// Whether this node and `peer` are both homes of a bucket's keys in a partition.
-    fn both_hold(&self, peer: NodeId, partition: Partition, bucket: BucketId) -> bool {
-        self.layout()
-            .are_both_old_homes([self.me(), peer], partition, self.buckets().copies_of(bucket))
+    /// Whether this node and `peer` may both be homes of a bucket's keys in a partition. Rows of an unknown bucket count
+    /// until it proves lost, because a peer that knows it would otherwise conclude that it lacks none (rule B8).
+    pub(crate) fn both_hold(&self, peer: NodeId, partition: Partition, bucket: BucketId) -> bool {
+        let are_homes = |n| self.layout().are_both_old_homes([self.me(), peer], partition, n);
+        (self.buckets().known_n(bucket)).map_or_else(|| !self.buckets().is_lost(bucket), are_homes)
     }
 
     /// Whether the fingerprints of a range have been computed since the start.
@@ -70,6 +71,10 @@ impl Fingerprints<'_> {
             rows_max,
         );
         Load::scan(args, |&(ref homes, both, space, ref range, rows_max), loader| {
+            let both_hold = |partition, id| {
+                let are_homes = |n| homes.layout.are_both_old_homes(both, partition, n);
+                (homes.registry.known_n(id)).map_or_else(|| !homes.lost.contains(&id), are_homes)
+            };
             let mut rows = 0;
             loader.scan(
                 space,
@@ -77,7 +82,7 @@ impl Fingerprints<'_> {
                 end_of_scan(range),
                 &mut |key, _| match bucket_of_row(key) {
                     _ if rows >= rows_max => Visit::Stop,
-                    Some((partition, id)) if !homes.layout.are_both_old_homes(both, partition, homes.copies_of(id)) => {
+                    Some((partition, id)) if !both_hold(partition, id) => {
                         Visit::SeekTo(after_prefix(key[..BUCKET_PREFIX_BYTES].to_vec()))
                     }
                     _ => {

@@ -40,9 +40,8 @@ impl Garbage<'_> {
             self.file_tombstone(place, TOMBSTONE, &[], batch);
         } else if is_null
             && self.knows_many_lives(after)
-            && !self
-                .lives_over(place, after, self.buckets().n_of(place.bucket))
-                .is_empty()
+            && let Some(copies) = self.buckets().known_n(place.bucket)
+            && !self.lives_over(place, after, copies.n).is_empty()
         {
             self.file_tombstone(place, MANY_LIVES, &[], batch);
         }

@@ -318,10 +318,10 @@ impl Hints<'_> {
         let (place, _) = Place::parse(key)?;
         let before = self.read(&place).ok()??;
         let mut after = before.clone();
-        after.owed = self
-            .layout()
-            .homes(place.partition, self.buckets().known_n(place.bucket)?)
-            .collect();
+        // The hint of a lost bucket goes to the first member of the list, which is a home with every N (rule B8).
+        let of_lost = self.buckets().is_lost(place.bucket).then(|| 1.into());
+        let copies = self.buckets().known_n(place.bucket).or(of_lost)?;
+        after.owed = self.layout().homes(place.partition, copies).collect();
         after.owed.sort_unstable();
         if let Ok(own) = after.owed.binary_search(&self.me()) {
             after.owed.remove(own);

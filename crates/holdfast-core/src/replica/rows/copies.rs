@@ -253,7 +253,8 @@ impl Rows<'_> {
         self.garbage.note_tombstones(place, &after.record, &mut batch);
         self.note_replaced(place, before, &after.record);
         self.report_siblings(place, before, &after.record);
-        self.layouts_mut().note_if_stray(place, &mut batch);
+        self.layouts_mut()
+            .note_if_stray(place.partition, place.bucket, &mut batch);
         // End this copy's life if this node has begun a later one in a hint, because garbage collection then treats it
         // as finished (rule G3).
         let is_over = after.record.context().last_life_of(self.disk().identity().actor) > Some(after.local.life);

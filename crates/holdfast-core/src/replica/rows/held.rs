@@ -13,6 +13,7 @@ use crate::types::storage::{ReadError, Space, Storage, Visit};
 use crate::wire::format::hint::row_in_hint;
 use crate::wire::format::record::{decode_record, record_in_row};
 use crate::wire::load::RowLoader;
+use crate::wire::message::Refusal;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Held {
@@ -63,16 +64,23 @@ impl Held {
 }
 
 impl Rows<'_> {
-    /// Whether this node holds the keys of a bucket in a partition as a home or as a stand-in.
+    /// Whether this node holds the keys of a bucket in a partition as a home or as a stand-in. For an unknown bucket,
+    /// [`Self::refuse_if_role_unknown`] ensures that there are no hints, so its rows are all that it has.
     pub(crate) fn held_as(&self, partition: Partition, bucket: BucketId) -> Held {
-        if self
-            .layout()
-            .is_home(self.me(), partition, self.buckets().copies_of(bucket))
-        {
-            Held::AsHome
-        } else {
-            Held::AsStandIn
+        match self.buckets().is_home(partition, bucket) {
+            Some(false) => Held::AsStandIn,
+            Some(true) | None => Held::AsHome,
         }
+    }
+
+    /// Refuses a scan of an unknown bucket if this node has hints in the partition, which may be all that it holds.
+    pub(crate) fn refuse_if_role_unknown(&self, partition: Partition, bucket: BucketId) -> Result<(), Refusal> {
+        let own = self.membership().gossip.facts_of(self.me());
+        let has_hints = own.is_some_and(|own| own.hinted.may_hold(partition));
+        if has_hints && self.buckets().known_n(bucket).is_none() {
+            return Err(Refusal::Abstains);
+        }
+        Ok(())
     }
 }
 

@@ -86,7 +86,8 @@ pub(super) fn load_for_layout_request(step: &ReplicaStep<'_>, from: NodeId, ask:
         &LayoutRequest::Digests(space, ref cursor) => {
             let args = (step.buckets().homes(), from, step.me(), space, cursor.to.clone());
             Load::scan(args, |&(ref homes, from, me, space, ref first), loader| {
-                let is_wanted = |partition, id| is_filled_by(&homes.layout, from, me, partition, homes.known_n(id));
+                let is_wanted =
+                    |partition, id| is_filled_by(&homes.layout, from, me, partition, homes.registry.known_n(id));
                 load_page(loader, space, first, is_wanted);
             })
         }

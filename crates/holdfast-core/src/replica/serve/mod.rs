@@ -61,6 +61,7 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
             };
             let result = may_speak.and_then(|()| match versions {
                 Some(question) => {
+                    step.rows().refuse_if_role_unknown(place.partition, place.bucket)?;
                     let read = versions_read(step, &place, &question, known, bodies);
                     let shown = step.rows_mut().show_versions(&read)?;
                     Ok(shown.map_or(ReadResult::Same, ReadResult::Versions))
@@ -86,6 +87,7 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
                 .iter()
                 .map(|cursor| {
                     step.disk().refuse_read(cursor.partition, walk.bucket, is_salvage)?;
+                    step.rows().refuse_if_role_unknown(cursor.partition, walk.bucket)?;
                     step.rows_mut().serve_walk(&walk, cursor)
                 })
                 .collect();
@@ -143,14 +145,14 @@ fn must_know_lock(step: &ReplicaStep<'_>) -> bool {
 fn note_damaged_read(step: &mut ReplicaStep<'_>, place: Place, is_for_repair: bool) {
     if !is_for_repair {
         repair_own_copy(step, &place);
-    } else if step.buckets().is_home_of(step.me(), &place) {
+    } else if step.buckets().is_home(place.partition, place.bucket) != Some(false) {
         step.io_mut().follow_ups.damaged_keys.push(place);
     }
 }
 
 /// Has a home repair a copy that a read has found damaged. Only that home can replace it (rule D2).
 pub(crate) fn repair_own_copy(step: &mut ReplicaStep<'_>, place: &Place) {
-    if step.buckets().is_home_of(step.me(), place) {
+    if step.buckets().is_home(place.partition, place.bucket) != Some(false) {
         step.io_mut().follow_ups.read_repairs.push(place.clone());
     }
 }
@@ -180,11 +182,15 @@ fn serve_read(
     known: Option<Digest>,
     wanted: WantedBodies,
 ) -> Result<ReadResult, Refusal> {
-    // On a former home, prefer the hint that it has taken since to its leftover row.
-    let has_hint = step.hints().index().are_of(place.partition)
-        && !step.buckets().is_home_of(step.me(), place)
-        && step.hints().read(place)?.is_some();
-    let (role, copy, digest) = match step.rows().read_copy_and_digest(place)?.filter(|_| !has_hint) {
+    let is_home = || step.buckets().is_home(place.partition, place.bucket);
+    let has_hint =
+        step.hints().index().are_of(place.partition) && is_home() != Some(true) && step.hints().read(place)?.is_some();
+    // A former home's hint is newer than its leftover row, but a new home's row may be newer than its hint.
+    let row = step.rows().read_copy_and_digest(place)?;
+    if has_hint && row.is_some() && is_home().is_none() {
+        return Err(Refusal::Abstains);
+    }
+    let (role, copy, digest) = match row.filter(|_| !has_hint) {
         Some((copy, digest)) => (Role::Home, copy.record, digest),
         // A stand-in's hint answers like a copy (rule Q3).
         None => match step.hints().read(place)? {

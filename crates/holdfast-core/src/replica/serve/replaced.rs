@@ -83,7 +83,7 @@ pub(super) fn objections(
     let has_same_versions =
         |body: &ReplacedBody| !body.versions.is_unknown() && versions.get(&body.place.of_key()) == Some(&body.versions);
     let can_go = |body: &ReplacedBody| {
-        let is_home = step.buckets().is_home_of(step.me(), &body.place);
+        let is_home = step.buckets().is_home(body.place.partition, body.place.bucket) != Some(false);
         let is_unknown_to = |member: &AbsentMember| is_unknown_to(step, *member, body, is_home, may_write_alone);
         body.parts.iter().all(|part| !named.contains(part))
             && (is_hinted(step, body) == Ok(false) || step.is_planted(Planted::HintedPartsUnasked))

@@ -57,7 +57,7 @@ pub(super) fn may_hold_former_rows(step: &ReplicaStep<'_>) -> bool {
 }
 
 fn may_be_former_home(step: &ReplicaStep<'_>, place: &Place) -> bool {
-    may_hold_former_rows(step) && !step.buckets().is_home_of(step.me(), place)
+    may_hold_former_rows(step) && step.buckets().is_home(place.partition, place.bucket) != Some(true)
 }
 
 /// The tick below which a record is older than this former home's rows of the key. A get of the null version may be for
@@ -83,8 +83,8 @@ fn version_range(place: &Place) -> [Vec<u8>; 2] {
 /// Adds to this node's report for a get whether it holds a hint for the key, and for which homes (rule Q6).
 fn add_hints_of_key(step: &ReplicaStep<'_>, place: &Place, testimony: &mut Testimony) -> Result<(), ReadError> {
     // A new home reports no hints until it has redirected them, because it answers from its rows (rule H2).
-    let is_redirecting =
-        step.layouts().handover() == HandoverStage::Hints && step.buckets().is_home_of(step.me(), place);
+    let is_redirecting = step.layouts().handover() == HandoverStage::Hints
+        && step.buckets().is_home(place.partition, place.bucket) == Some(true);
     if is_redirecting || !step.hints().index().are_of(place.partition) {
         return Ok(());
     }

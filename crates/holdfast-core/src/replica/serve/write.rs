@@ -226,23 +226,18 @@ fn context_to_show(step: &ReplicaStep<'_>, before: &Record) -> Context {
     before.context().clone()
 }
 
-/// Whether this node is asked to hold a key as a home or as a stand-in (rule L6). The sender
-/// may know the bucket better than this node.
+/// Whether this node is asked to hold a key as a home or as a stand-in (rule L6). For an unknown bucket, it takes the
+/// sender's word (rule B8).
 fn role_of(step: &ReplicaStep<'_>, place: &Place, stands_for: &[NodeId]) -> Result<Role, Refusal> {
-    let is_home = step.buckets().is_home_of(step.me(), place);
-    let knows_bucket = step.buckets().registry().bucket_by_id(place.bucket).is_some();
+    let is_home = step.buckets().is_home(place.partition, place.bucket);
     match (stands_for.is_empty(), is_home) {
-        (true, true) => Ok(Role::Home),
-        (false, true) if knows_bucket => Ok(Role::Home),
+        (_, Some(true)) | (true, None) => Ok(Role::Home),
         // A home whose disk abstains may stand in for itself, and then stores the write as its own row.
         (false, _) if stands_for == [step.me()] => Ok(Role::Home),
-        // We cannot tell whether we are a home: the bucket's registry row is damaged and being
-        // repaired.
-        (true, false) if !knows_bucket && step.buckets().is_registry_damaged() => Err(Refusal::Damaged),
         // Act as a home for a deleted bucket whose name was reused, as a release before 0.4.0 forgets its N. A refusal
         // would leave hints for this node undeliverable for ever.
-        (true, false) if step.buckets().registry().is_past(place.bucket) => Ok(Role::Home),
-        (true, false) => Err(Refusal::NotHome),
+        (true, Some(false)) if step.buckets().registry().is_past(place.bucket) => Ok(Role::Home),
+        (true, Some(false)) => Err(Refusal::NotHome),
         (false, _) => Ok(Role::StandIn(stands_for.to_vec())),
     }
 }

@@ -13,7 +13,7 @@ use super::objects::{
     put_object, rare_scrubs, running, write_chunk,
 };
 use crate::members::MINUTE_MS;
-use crate::one_key::{four_nodes_with_bucket, must_put, register_bucket, stored, value};
+use crate::one_key::{four_nodes, must_put, register_bucket, stored, value};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SmallCluster, key, must_hold, node_at, settings};
 use crate::writes::uploads::create;
@@ -165,23 +165,19 @@ fn a_completion_that_is_repeated_after_the_comparison_keeps_its_parts() {
 /// The deletion lies on one home and a stand-in, so a read of the other two homes would not find it.
 #[test]
 fn a_home_that_lacks_the_deletion_keeps_the_body() {
-    holds_only_without(
-        Planted::ReplacementUnconfirmed,
-        four_nodes_with_bucket,
-        |cluster, [a, b, c, _]| {
-            cluster.pass_ms(SPAN_MS);
-            cluster.loses_comparisons = false;
-            cluster.delay(move |_, to, message| {
-                to == b && matches!(message, Message::Write(_) | Message::CompareReply { .. })
-            });
-            cluster.isolate(c);
-            cluster.pass_ms(SPAN_MS);
-            put_object(cluster, a, "k", 1);
-            delete(cluster, a, "k", 2);
-            free_space(cluster);
-            (0..4).any(|at| holds(cluster, at, 1))
-        },
-    );
+    holds_only_without(Planted::ReplacementUnconfirmed, four_nodes, |cluster, [a, b, c, _]| {
+        cluster.pass_ms(SPAN_MS);
+        cluster.loses_comparisons = false;
+        cluster.delay(move |_, to, message| {
+            to == b && matches!(message, Message::Write(_) | Message::CompareReply { .. })
+        });
+        cluster.isolate(c);
+        cluster.pass_ms(SPAN_MS);
+        put_object(cluster, a, "k", 1);
+        delete(cluster, a, "k", 2);
+        free_space(cluster);
+        (0..4).any(|at| holds(cluster, at, 1))
+    });
 }
 
 /// The version that only node 0 has removed could come from another completion of the same upload, and lie on node 2.

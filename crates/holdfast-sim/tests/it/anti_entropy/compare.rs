@@ -14,9 +14,10 @@ use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Put, Request};
 
 use crate::members::edits;
-use crate::one_key::{etags, four_nodes_with_bucket, must_put, stored, value};
+use crate::one_key::{etags, four_nodes, must_put, stored, value};
 use crate::small_cluster::{
-    COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, key, must_hold, node_at, put, settings,
+    COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, is_of_registry, key, must_hold, node_at, put,
+    settings,
 };
 
 /// The number of keys among which differences are found. The published figure is for 100,000.
@@ -44,9 +45,8 @@ fn put_all(cluster: &mut SmallCluster, keys: impl Iterator<Item = u128>) {
 
 /// The rows of a space on a node.
 fn rows(cluster: &SmallCluster, at: usize, space: Space) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let (_, store) = &cluster.nodes[at];
-    store
-        .rows(space)
+    cluster
+        .object_rows(at, space)
         .map(|(key, row)| (key.to_vec(), row.to_vec()))
         .collect()
 }
@@ -57,8 +57,8 @@ fn place_of(name: &str) -> Place {
 
 fn has_readable(cluster: &SmallCluster, at: usize, space: Space) -> Result<usize, ReadError> {
     let mut count = 0;
-    cluster.nodes[at].1.scan(space, &[], &[0xff; 64], &mut |_, _| {
-        count += 1;
+    cluster.nodes[at].1.scan(space, &[], &[0xff; 64], &mut |key, _| {
+        count += usize::from(!is_of_registry(key));
         Visit::Next
     })?;
     Ok(count)
@@ -131,7 +131,11 @@ fn a_scrub_finds_a_body_that_has_rotted_and_heals_it() {
         0,
         "the last scrub found nothing"
     );
-    assert_eq!(cluster.nodes[1].0.disk_health().scrub.records, 1);
+    assert_eq!(
+        cluster.nodes[1].0.disk_health().scrub.records,
+        2,
+        "with the bucket's row"
+    );
     assert_eq!(cluster.nodes[1].0.disk_health().fingerprints_wrong, 0);
 }
 
@@ -392,7 +396,7 @@ fn a_question_about_few_chunks_does_not_make_the_member_read_all_of_its_own() {
 /// All homes have the same newest sibling, and one lacks a concurrent one.
 #[test]
 fn a_comparison_finds_a_missing_older_sibling() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, _, c, _]| {
+    must_hold(four_nodes(None), |cluster, [a, _, c, _]| {
         cluster.delay(move |_, to, message| to == c && matches!(message, Message::Write(_)));
         must_put(cluster, 1, a, value("older"));
         cluster.pass_ms(2_000);

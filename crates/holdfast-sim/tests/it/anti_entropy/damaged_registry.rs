@@ -9,10 +9,7 @@ use holdfast_core::types::storage::Space;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Put, Request, WriteChunk};
 
-use crate::one_key::{
-    chunk, damage, four_nodes, four_nodes_with_bucket, has_chunk, must_put, place, register_bucket, roles, stored,
-    value,
-};
+use crate::one_key::{chunk, damage, four_nodes, has_chunk, must_put, place, register_bucket, roles, stored, value};
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, must_hold, settings};
 
 fn entry(bucket: &str) -> Place {
@@ -27,7 +24,7 @@ fn knows(cluster: &SmallCluster, at: usize, bucket: &str) -> bool {
 /// next scrub. In another run the node repaired the entry, but did not read it.
 #[test]
 fn an_entry_with_a_damaged_body_is_back_at_once() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, ..]| {
         damage(cluster, a, Space::Bodies, &entry("bucket"));
         cluster.restart(a);
         cluster.pass_ms(5_000);
@@ -39,7 +36,7 @@ fn an_entry_with_a_damaged_body_is_back_at_once() {
 /// bucket's writes until the next comparison.
 #[test]
 fn a_damaged_entry_is_requested_until_it_is_back() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, ..]| {
         damage(cluster, a, Space::Bodies, &entry("bucket"));
         cluster.loses = |_, to, message| to == roles()[0] && matches!(message, Message::ReadReply { .. });
         cluster.restart(a);
@@ -55,7 +52,7 @@ fn a_damaged_entry_is_requested_until_it_is_back() {
 /// the start failed, and the next was a whole interval away.
 #[test]
 fn a_registry_that_cannot_be_listed_is_compared_until_it_can() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, ..]| {
         damage(cluster, a, Space::Rows, &entry("bucket"));
         // This disk can tell the row's key, so a read repair would bring the entry back without a comparison.
         cluster.loses = |_, to, message| to == roles()[0] && matches!(message, Message::ReadReply { .. });
@@ -74,7 +71,7 @@ fn a_registry_that_cannot_be_listed_is_compared_until_it_can() {
 /// entry appeared, and the node never asked for it.
 #[test]
 fn an_entry_that_other_damage_had_hidden_is_requested_too() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, ..]| {
+    must_hold(four_nodes(None), |cluster, [a, ..]| {
         let id = BucketId(6);
         register_bucket(cluster, "hidden", BucketSettings { id, ..settings(2) });
         damage(cluster, a, Space::Rows, &entry("bucket"));

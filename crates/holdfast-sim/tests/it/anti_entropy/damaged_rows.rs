@@ -11,7 +11,7 @@ use crate::one_key::{
     damage, etags, four_nodes, must_put, place, put_without, read, roles, sloppy_value, stored, value,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::{key, must_hold, settings};
+use crate::small_cluster::{is_of_registry, key, must_hold, settings};
 
 fn one_byte(name: &str) -> Put {
     Put {
@@ -94,6 +94,7 @@ fn a_power_cut_during_a_repair_leaves_the_count_right() {
             store.crash_keeping(batches_kept, 0);
             let counts = store
                 .rows(Space::Counts)
+                .filter(|(key, _)| !is_of_registry(key))
                 .map(|(_, row)| decode_counts(row).expect("a count"));
             counts.map(|count| count.objects).sum::<u64>() == 1
         })

@@ -9,4 +9,5 @@ mod damaged_rows;
 mod handoff;
 mod hint_holders;
 mod repair;
+mod unknown_buckets;
 mod unreadable_rows;

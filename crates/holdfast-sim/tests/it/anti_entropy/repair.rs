@@ -10,11 +10,13 @@ use holdfast_core::types::ids::{ChunkId, NodeId, PartId};
 use holdfast_core::types::place::{Place, partition_of};
 use holdfast_core::types::repair::{RepairOfMemberState, RepairReport, RepairStage};
 use holdfast_core::types::storage::{Batch, Space, Storage, Visit};
-use holdfast_core::wire::request::{Answer, ReadChunk, Request, WriteChunk};
+use holdfast_core::wire::request::{Answer, Put, ReadChunk, Request, WriteChunk};
 use holdfast_sim::hard_disk::{DiskCosts, HardDisk};
 
+use crate::one_key::{must_put, value};
 use crate::small_cluster::{
-    COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, key, node_at, put, settings,
+    COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, chunked_value, is_of_registry, key, node_at, put,
+    settings,
 };
 
 /// Every repair here ends before routine work is due.
@@ -70,15 +72,15 @@ fn has_chunk(cluster: &SmallCluster, at: usize, number: u128) -> bool {
 /// The number of readable rows in a space. `None`: one of them cannot be read.
 fn readable(cluster: &SmallCluster, at: usize, space: Space) -> Option<usize> {
     let mut count = 0;
-    let read = cluster.nodes[at].1.scan(space, &[], &[0xff; 64], &mut |_, _| {
-        count += 1;
+    let read = cluster.nodes[at].1.scan(space, &[], &[0xff; 64], &mut |key, _| {
+        count += usize::from(!is_of_registry(key));
         Visit::Next
     });
     read.ok().map(|()| count)
 }
 
 fn first_row(cluster: &SmallCluster, at: usize, space: Space) -> Vec<u8> {
-    let (key, _) = cluster.nodes[at].1.rows(space).next().expect("it has some");
+    let (key, _) = cluster.object_rows(at, space).next().expect("it has some");
     key.to_vec()
 }
 
@@ -122,7 +124,11 @@ fn rot_on_one_disk_and_what_another_missed_are_healed_by_one_repair() {
     assert_eq!((report.damaged, report.differences), (2, 1), "{report:?}");
     assert_eq!((report.healed.records, report.healed.chunks), (2, 1), "{report:?}");
     assert_eq!((report.unhealed, report.left_out().count()), (0, 0), "{report:?}");
-    assert_eq!((report.records.done, report.records.all), (41, 41));
+    assert_eq!(
+        (report.records.done, report.records.all),
+        (42, 42),
+        "with the bucket's row"
+    );
     assert_eq!((report.chunks.done, report.bytes.done), (1, 4_096));
 
     let again = repaired(&mut cluster, 1);
@@ -141,9 +147,8 @@ fn a_row_that_cannot_be_read_is_healed_and_what_lies_behind_it_is_read() {
     assert!(cluster.nodes[1].1.corrupt(Space::Rows, &row));
     // Bodies of another key behind that row, which the scrub reaches only after the row is
     // repaired.
-    let bodies: Vec<Vec<u8>> = cluster.nodes[1]
-        .1
-        .rows(Space::Bodies)
+    let bodies: Vec<Vec<u8>> = cluster
+        .object_rows(1, Space::Bodies)
         .map(|(key, _)| key.to_vec())
         .collect();
     assert!(cluster.nodes[1].1.corrupt(Space::Bodies, bodies.last().expect("forty")));
@@ -234,10 +239,17 @@ fn what_a_full_disk_lacks_is_named_and_is_no_loss() {
 #[test]
 fn what_no_node_has_is_counted_and_named() {
     let mut cluster = three_with_keys(5);
-    write_chunk(&mut cluster, 77);
+    write_chunk(&mut cluster, 7);
     write_chunk(&mut cluster, 78);
+    // Damage to a chunk that no object names is no loss.
+    let large = Put {
+        key: key("large"),
+        value: chunked_value(),
+        ..value("")
+    };
+    must_put(&mut cluster, 100, 0, large);
     for at in 0..3 {
-        damage_chunk(&mut cluster, at, 77);
+        damage_chunk(&mut cluster, at, 7);
     }
     damage_chunk(&mut cluster, 0, 78);
     let report = repaired(&mut cluster, 0);
@@ -247,7 +259,7 @@ fn what_no_node_has_is_counted_and_named() {
         "{report:?}"
     );
     assert_eq!(report.unhealed_keys, [key("large")]);
-    assert!(has_chunk(&cluster, 0, 78) && !has_chunk(&cluster, 0, 77));
+    assert!(has_chunk(&cluster, 0, 78) && !has_chunk(&cluster, 0, 7));
 }
 
 /// A read finds the damage while no other node can help. The chunk is then left alone for five

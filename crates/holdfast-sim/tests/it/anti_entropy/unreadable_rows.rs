@@ -6,9 +6,7 @@ use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Get, Put, Request, WantedBodies};
 
-use crate::one_key::{
-    bucket, damage, four_nodes_with_bucket, must_put, place, read, register, roles, sloppy_value, stored, value,
-};
+use crate::one_key::{bucket, damage, four_nodes, must_put, place, read, register, roles, sloppy_value, stored, value};
 use crate::outdated_homes::list;
 use crate::small_cluster::{SmallCluster, key, settings};
 
@@ -17,7 +15,7 @@ fn is_damaged(cluster: &SmallCluster, at: usize) -> bool {
 }
 
 fn with_value() -> (SmallCluster, [usize; 4]) {
-    let (mut cluster, roles) = four_nodes_with_bucket(None);
+    let (mut cluster, roles) = four_nodes(None);
     must_put(&mut cluster, 1, roles[0], value("kept"));
     cluster.pass_ms(10_000);
     (cluster, roles)

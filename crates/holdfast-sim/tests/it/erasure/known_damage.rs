@@ -538,19 +538,18 @@ fn set_table_aside_beside_hint(is_still_home: bool) {
     batch.remove(Space::Meta, b"handed-over".to_vec());
     cluster.nodes[d].1.write(batch);
     restart_without(&mut cluster, d, &[c]);
-    if !is_still_home {
-        // All members but the stand-in learn that the bucket has only two homes.
-        cluster.delay(move |_, to, message| to == d && brings_row(message));
-        [a, b].into_iter().for_each(|at| cluster.join(at, c));
-        let entry = RegistryEntry::Bucket(bucket("two", BucketSettings { n: 2, ..settings }));
-        must_put(
-            &mut cluster,
-            2,
-            a,
-            RegistryRow::default().replace(system_settings(4), &entry),
-        );
-        cluster.pass_ms(2_000);
-    }
+    // All members but the stand-in learn how many homes the bucket has.
+    cluster.delay(move |_, to, message| to == d && brings_row(message));
+    [a, b].into_iter().for_each(|at| cluster.join(at, c));
+    let n = if is_still_home { 3 } else { 2 };
+    let entry = RegistryEntry::Bucket(bucket("new", BucketSettings { n, ..settings }));
+    must_put(
+        &mut cluster,
+        2,
+        a,
+        RegistryRow::default().replace(system_settings(4), &entry),
+    );
+    cluster.pass_ms(2_000);
     cluster.restart(c);
     cluster.pass_ms(20_000);
     assert!(!is_still_home || stored_at(&cluster, c, &place).is_some());

@@ -18,9 +18,7 @@ use holdfast_store::MemoryStore;
 
 use super::one_chunk::{body, chunk, coded, commit, copied, happens, is_at_rest, is_read, pieces, write};
 use crate::members::edits;
-use crate::one_key::{
-    four_nodes, four_nodes_with_bucket, must_put, place, put_without, read, register_bucket, stored, value,
-};
+use crate::one_key::{four_nodes, must_put, place, put_without, read, register_bucket, stored, value};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SmallCluster, key, must_hold, node_at, settings};
 
@@ -114,22 +112,20 @@ fn deletion_stays(cluster: &mut SmallCluster, rolled_back: &[usize]) -> bool {
 
 #[test]
 fn one_old_copy_refills_by_itself_and_brings_nothing_back() {
-    holds_only_without(Planted::OldRowsMerged, four_nodes_with_bucket, |cluster, [a, ..]| {
+    holds_only_without(Planted::OldRowsMerged, four_nodes, |cluster, [a, ..]| {
         deletion_stays(cluster, &[a])
     });
 }
 
 #[test]
 fn giving_up_takes_no_old_record_beside_a_sound_home() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, ..]| {
-        deletion_stays(cluster, &[a, b])
-    });
+    must_hold(four_nodes(None), |cluster, [a, b, ..]| deletion_stays(cluster, &[a, b]));
 }
 
 /// The first home to give up had missed the write. The others restart before they give up.
 #[test]
 fn a_home_that_has_given_up_hides_no_old_record_of_the_others() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, c, _]| {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
         let mut snapshots = take_snapshots(cluster, &[a]);
         put_without(cluster, a, 1, b, value("acknowledged"));
         snapshots.extend(take_snapshots(cluster, &[b, c]));
@@ -176,7 +172,7 @@ fn the_only_home_waits_for_an_operator_also_after_a_second_rollback() {
 /// The only member that knew better dies before anybody has copied its registry.
 #[test]
 fn the_registry_never_returns_from_an_old_copy() {
-    let (mut cluster, [a, b, c, d]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, b, c, d]) = four_nodes(None);
     let snapshots = take_snapshots(&mut cluster, &[a, b, c]);
     cluster.loses = |_, _, message| matches!(message, Message::Compare { .. });
     roll_back(&mut cluster, snapshots);
@@ -216,7 +212,7 @@ fn the_chunks_of_a_lost_bucket_hold_up_no_change() {
 
 #[test]
 fn two_wiped_disks_give_up_without_a_restart() {
-    let (mut cluster, [a, b, ..]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, b, ..]) = four_nodes(None);
     must_put(&mut cluster, 1, a, value("kept"));
     cluster.loses_comparisons = false;
     [a, b].into_iter().for_each(|at| cluster.wipe(at, true));
@@ -232,7 +228,7 @@ fn two_wiped_disks_give_up_without_a_restart() {
 #[test]
 fn a_refill_is_stuck_on_a_body_that_no_home_has_intact() {
     for space in [Space::Bodies, Space::Rows] {
-        let (mut cluster, [a, b, c, _]) = four_nodes_with_bucket(None);
+        let (mut cluster, [a, b, c, _]) = four_nodes(None);
         must_put(&mut cluster, 1, a, value("rotten"));
         cluster.pass_ms(5_000);
         for at in [b, c] {
@@ -303,7 +299,7 @@ fn no_member_sweeps_while_one_has_unsalvaged_rows() {
 #[test]
 fn old_rows_need_a_salvage_if_the_refill_has_ended_only_because_another_member_gave_up() {
     for is_beside_wiped_disk in [false, true] {
-        let (mut cluster, [a, b, ..]) = four_nodes_with_bucket(None);
+        let (mut cluster, [a, b, ..]) = four_nodes(None);
         let snapshots = take_snapshots(&mut cluster, &[a]);
         if is_beside_wiped_disk {
             cluster.loses = |_, _, message| matches!(message, Message::Compare { .. });
@@ -327,7 +323,7 @@ fn old_rows_need_a_salvage_if_the_refill_has_ended_only_because_another_member_g
 /// A member that set its rows aside later has refilled from those that gave up, although it had more than they.
 #[test]
 fn old_rows_need_a_salvage_only_if_they_are_older_than_a_giving_up() {
-    let (mut cluster, [a, b, c, d]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, b, c, d]) = four_nodes(None);
     let snapshots = take_snapshots(&mut cluster, &[a, b, c]);
     roll_back(&mut cluster, snapshots);
     give_up(&mut cluster, &[a, b, c]);
@@ -344,7 +340,7 @@ fn old_rows_need_a_salvage_only_if_they_are_older_than_a_giving_up() {
 /// The refill ended before the runtime had marked the old rows, so a crash between the two left them unnamed.
 #[test]
 fn a_restart_repeats_the_request_for_a_mark_until_it_is_answered() {
-    let (mut cluster, [a, b, c, d]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, b, c, d]) = four_nodes(None);
     let snapshots = take_snapshots(&mut cluster, &[a, b, c]);
     roll_back(&mut cluster, snapshots);
     give_up(&mut cluster, &[a, b, c]);
@@ -363,7 +359,7 @@ fn a_restart_repeats_the_request_for_a_mark_until_it_is_answered() {
 #[test]
 fn old_rows_need_a_salvage_if_they_are_older_than_a_removal_that_gave_up() {
     for gives_up in [false, true] {
-        let (mut cluster, [a, b, c, _]) = four_nodes_with_bucket(None);
+        let (mut cluster, [a, b, c, _]) = four_nodes(None);
         cluster.isolate(b);
         cluster.pass_ms(30_000);
         let change = LayoutChange {
@@ -385,7 +381,7 @@ fn old_rows_need_a_salvage_if_they_are_older_than_a_removal_that_gave_up() {
 /// The member forgot the later start with its damaged rows, and then refilled from the snapshot (rule S1).
 #[test]
 fn a_member_that_sets_damaged_rows_aside_still_exposes_a_snapshot() {
-    let (mut cluster, [a, b, c, d]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, b, c, d]) = four_nodes(None);
     let (_, snapshot) = take_snapshots(&mut cluster, &[a]).remove(0);
     cluster.wipe(c, true);
     cluster.wipe(d, true);
@@ -411,7 +407,7 @@ fn the_sweep_ends_the_damage_of_a_rotten_piece_of_a_deleted_object() {
 /// A full disk retried the merge of its old records in silence, so giving up seemed to do nothing.
 #[test]
 fn a_full_disk_reports_once_that_it_cannot_store_its_old_records() {
-    let (mut cluster, [a, b, c, _]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, b, c, _]) = four_nodes(None);
     must_put(&mut cluster, 1, a, value("old"));
     let snapshots = take_snapshots(&mut cluster, &[a, b, c]);
     roll_back(&mut cluster, snapshots);

@@ -5,7 +5,7 @@ use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::{Put, PutValue, WriteFault};
 
-use crate::one_key::{bucket, four_nodes_with_bucket, must_put, put_without, register, value};
+use crate::one_key::{bucket, four_nodes, must_put, put_without, register, value};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SmallCluster, must_hold};
 use crate::versions::requests::{
@@ -140,18 +140,14 @@ fn a_write_with_old_settings_does_not_destroy_the_null_version() {
         strict(deletion.clone()),
         deletion,
     ] {
-        holds_only_without(
-            Planted::StaleSettingsAccepted,
-            four_nodes_with_bucket,
-            |cluster, [a, b, ..]| {
-                must_put(cluster, 1, a, value("null"));
-                enable_versioning(cluster);
-                let fault = refusal(cluster, 2, b, stale.clone());
-                let is_kept = by_id(cluster, a, 3, VersionId::NULL) == "null";
-                assert_eq!(fault, is_kept.then_some(WriteFault::SettingsChanged));
-                is_kept
-            },
-        );
+        holds_only_without(Planted::StaleSettingsAccepted, four_nodes, |cluster, [a, b, ..]| {
+            must_put(cluster, 1, a, value("null"));
+            enable_versioning(cluster);
+            let fault = refusal(cluster, 2, b, stale.clone());
+            let is_kept = by_id(cluster, a, 3, VersionId::NULL) == "null";
+            assert_eq!(fault, is_kept.then_some(WriteFault::SettingsChanged));
+            is_kept
+        });
     }
 }
 

@@ -7,7 +7,7 @@ use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::{Request, WriteFault};
 
-use crate::one_key::{acknowledged, four_nodes_with_bucket, must_put, put_without, value};
+use crate::one_key::{acknowledged, four_nodes, must_put, put_without, value};
 use crate::planted::holds_only_without;
 use crate::small_cluster::must_hold;
 use crate::versions::requests::{
@@ -32,7 +32,7 @@ fn a_late_attempt_at_a_put_does_not_undo_an_amendment() {
 
 #[test]
 fn a_late_attempt_does_not_undo_an_amendment_of_an_object_without_versions() {
-    let (mut cluster, [a, b, c, _]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, b, c, _]) = four_nodes(None);
     put_without(&mut cluster, c, 1, a, value("tagged"));
     let tagging = amendment(VersionId::NULL, 1, Change::Tags("new".into()));
     put_without(&mut cluster, c, 2, a, under(Versioning::Off, tagging));

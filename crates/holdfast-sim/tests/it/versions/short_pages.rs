@@ -110,7 +110,9 @@ fn a_plain_marker_lists_the_folder_in_which_a_page_has_ended() {
     );
     let short = ask_slowly(&mut cluster, 0, Request::List(list.clone()));
     assert!(matches!(short, Answer::Page(page) if page.entries.is_empty() && list.continue_after(&page)));
-    list.after = list.marker_before_group(&list.after).expect("the page ends in a folder");
+    list.after = list
+        .marker_before_group(&list.after)
+        .expect("the page ends in a folder");
     list.scope = ListScope::default();
     cluster.end_delays();
     let rest = cluster.ask(roles()[0], Request::List(list));

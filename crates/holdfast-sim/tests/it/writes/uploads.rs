@@ -19,10 +19,7 @@ use holdfast_core::wire::request::{
 };
 
 use crate::members::{MINUTE_MS, edits};
-use crate::one_key::{
-    acknowledged, chunk, damage, four_nodes, four_nodes_with_bucket, has_chunk, must_put, place, read, roles, row_of,
-    value,
-};
+use crate::one_key::{acknowledged, chunk, damage, four_nodes, has_chunk, must_put, place, read, roles, row_of, value};
 use crate::small_cluster::{SmallCluster, chunked_value, key, must_hold, node_at, settings};
 
 const UPLOAD: UploadId = UploadId(77);
@@ -121,7 +118,7 @@ fn a_repeated_completion_on_an_outdated_home_replaces_no_later_write() {
 /// node asked them all again, so a series of changes made the request time out.
 #[test]
 fn changes_of_the_layout_do_not_delay_the_refusal_of_a_completion() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, _, _, other]| {
+    must_hold(four_nodes(None), |cluster, [a, _, _, other]| {
         create(cluster, a, settings(2));
         complete(cluster, a);
         must_put(cluster, 1, a, value("later"));
@@ -145,7 +142,7 @@ fn changes_of_the_layout_do_not_delay_the_refusal_of_a_completion() {
 /// three homes then had the upload as open.
 #[test]
 fn an_outdated_home_does_not_reopen_a_damaged_upload() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, c, _]| {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
         let state_after_meeting = |cluster: &mut SmallCluster, other| {
             cluster.join(a, other);
             cluster.repair(a);
@@ -167,7 +164,7 @@ fn an_outdated_home_does_not_reopen_a_damaged_upload() {
 /// to a node that is none. The row stayed there for ever, and kept the homes from removing theirs.
 #[test]
 fn only_homes_store_rows_of_uploads() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, .., other]| {
+    must_hold(four_nodes(None), |cluster, [a, .., other]| {
         create(cluster, a, BucketSettings { n: 4, ..settings(2) });
         assert!(has_row(cluster, a));
         !has_row(cluster, other)
@@ -192,7 +189,7 @@ fn a_node_that_refills_its_disk_fetches_rows_of_uploads() {
 /// two of three homes then denied that upload. It now waits for the repair, which must not wait for it in turn (rule S2).
 #[test]
 fn a_refill_ends_only_with_the_upload_that_a_damaged_row_has_hidden() {
-    let (mut cluster, [a, b, c, d]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, b, c, d]) = four_nodes(None);
     let neighbour = UploadId(UPLOAD.0 - 1);
     let step = UploadStep::Create {
         id: neighbour,
@@ -244,7 +241,7 @@ fn a_refill_ends_only_with_the_upload_that_a_damaged_row_has_hidden() {
 /// could not remove it while the others did. No copy was left to repair the row from.
 #[test]
 fn a_row_that_is_damaged_during_its_removal_goes_as_well() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, c, _]| {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
         create(cluster, a, settings(2));
         let abort = upload(settings(2), UploadStep::Abort { id: UPLOAD });
         assert_eq!(cluster.ask(a, abort), Answer::UploadAborted);
@@ -301,7 +298,7 @@ fn upload_chunk(cluster: &mut SmallCluster, at: usize) {
 /// A damaged row counted as naming every part, so all homes dismissed their notes.
 #[test]
 fn a_part_is_collected_once_a_damaged_row_of_its_key_is_repaired() {
-    let (mut cluster, [a, _, c, _]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, _, c, _]) = four_nodes(None);
     must_put(&mut cluster, 1, a, value("small"));
     upload_chunk(&mut cluster, a);
     let abort = upload(settings(2), UploadStep::Abort { id: UPLOAD });
@@ -321,7 +318,7 @@ fn a_part_is_collected_once_a_damaged_row_of_its_key_is_repaired() {
 #[test]
 fn a_part_is_collected_that_a_home_named_before_it_learned_of_the_abort() {
     static WAS_ASKED: AtomicBool = AtomicBool::new(false);
-    let (mut cluster, [a, _, c, _]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, _, c, _]) = four_nodes(None);
     upload_chunk(&mut cluster, a);
     cluster.loses = |_, to, message| match message {
         Message::GcRequest {
@@ -353,7 +350,7 @@ fn a_part_is_collected_that_a_home_named_before_it_learned_of_the_abort() {
 /// chunks, but a repeated completion could be told that the upload does not exist.
 #[test]
 fn a_late_abort_does_not_replace_a_damaged_completion() {
-    must_hold(four_nodes_with_bucket(None), |cluster, [a, b, c, _]| {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
         upload_chunk(cluster, a);
         cluster.delay(|_, _, message| matches!(message, Message::WriteMultipart { .. }));
         cluster.begin(9, c, upload(settings(2), UploadStep::Abort { id: UPLOAD }));
@@ -386,7 +383,7 @@ fn a_home_runs_the_round_of_a_strict_abort() {
         sloppy: false,
         ..settings(2)
     };
-    let (mut cluster, [a, _, _, other]) = four_nodes_with_bucket(None);
+    let (mut cluster, [a, _, _, other]) = four_nodes(None);
     create(&mut cluster, a, strict);
     cluster.loses = |_, to, message| to == roles()[3] && matches!(message, Message::RoundReply { .. });
     let abort = upload(strict, UploadStep::Abort { id: UPLOAD });
