@@ -38,10 +38,6 @@ pub type PastCopies = Vec<(BucketId, u8)>;
 /// The longest value of a setting, chosen so that name and value together fit an inline body.
 pub const SETTING_BYTES_MAX: usize = 30 * 1024;
 
-/// The prefix of the setting that holds a user.
-pub const USER_PREFIX: &str = "user/";
-/// The prefix of the setting that holds a role.
-pub const ROLE_PREFIX: &str = "role/";
 /// The value that a deleted user, group, policy or role leaves in its setting.
 pub const IDENTITY_TOMBSTONE: &str = "null";
 

@@ -8,7 +8,6 @@
 //! | 0.4.0 | 7 | users, groups and named policies, lock fences, five copies of records, take-overs |
 //! | 0.5.0 | 8 | known damage in gossip, the testimony of former homes, recalled members, rules X1, X3 and Z1 |
 
-pub const LEVEL_OF_0_3: u16 = 6;
 pub const LEVEL_OF_0_4: u16 = 7;
 pub const LEVEL_OF_0_5: u16 = 8;
 

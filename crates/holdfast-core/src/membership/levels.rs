@@ -8,7 +8,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::layout::Layout;
+use crate::layout::{Layout, MemberRole};
 use crate::membership::Membership;
 use crate::types::ids::NodeId;
 use crate::types::member::state::MemberState;
@@ -45,6 +45,7 @@ impl Membership {
             !self.is_known_to_have(*node, PEER_LEVEL_MIN)
                 && self.gossip.facts_of(*node).is_some()
                 && !self.is_connected(*node)
+                && layout.role(*node) != Some(MemberRole::Gone)
                 && matches!(
                     self.gossip.state_of(now, *node, false),
                     MemberState::Up | MemberState::Suspect

@@ -23,4 +23,4 @@ pub mod round_message;
 pub mod route_reply;
 pub mod salvage;
 
-pub use holdfast_types::levels::{FORMAT_LEVEL, LEVEL_OF_0_3, LEVEL_OF_0_4, LEVEL_OF_0_5, PEER_LEVEL_MIN};
+pub use holdfast_types::levels::{FORMAT_LEVEL, PEER_LEVEL_MIN};

@@ -15,9 +15,8 @@ use holdfast_core::types::ids::{NodeId, Partition, Position};
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::format::message::{decode, encode};
-use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request};
-use holdfast_core::wire::{FORMAT_LEVEL, LEVEL_OF_0_4, PEER_LEVEL_MIN};
+use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault};
+use holdfast_core::wire::{FORMAT_LEVEL, PEER_LEVEL_MIN};
 use holdfast_store::buffers;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -160,13 +159,7 @@ impl ClusterLink {
             return;
         };
         match effect {
-            GatewayEffect::Send(to, mut envelope) => {
-                if let Message::Forward { request, .. } = &mut envelope.message
-                    && let Request::List(list) | Request::WholeList(list) = &mut request.what
-                    && connections.is_below(to, LEVEL_OF_0_4)
-                {
-                    list.drop_scope();
-                }
+            GatewayEffect::Send(to, envelope) => {
                 let (head, payload) = encode(&envelope);
                 if let outcome @ (SendOutcome::TooLong | SendOutcome::Unknown) = connections.send(to, head, payload) {
                     tracing::error!(
@@ -251,7 +244,7 @@ impl ClusterLink {
             from = random_u64();
         }
         loop {
-            match connections.next_of_level(message.level(), NodeId(from)) {
+            match connections.next_connected(NodeId(from)) {
                 _ if is_sent && !is_repeatable => {}
                 Some(node) => {
                     connections.send(node, message.encode(), Bytes::new());

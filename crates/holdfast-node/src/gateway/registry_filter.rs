@@ -2,10 +2,9 @@
 //!
 //! **Invariants.** No secret of an access key and no value of a setting under `secret/` goes to a
 //! gateway. A gateway changes no such setting. A row that this version cannot decode passes in
-//! neither direction. A gateway that knows no users sees each key with an identity as disabled (rule I7).
+//! neither direction.
 
 use holdfast_core::registry::RegistryEntry;
-use holdfast_core::types::bucket::{AccessKey, KeyState};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{BucketId, SYSTEM_BUCKET};
 use holdfast_core::wire::format::rows::{EntryRow, decode_entry_row, encode_entry_with};
@@ -51,7 +50,7 @@ pub(crate) fn may_read(row_key: &str) -> bool {
 }
 
 /// The answer to a read of the registry, as a gateway may see it.
-pub(crate) fn without_secrets(mut answer: Answer, knows_users: bool) -> Option<Answer> {
+pub(crate) fn without_secrets(mut answer: Answer) -> Option<Answer> {
     match &mut answer {
         Answer::Got(got) => {
             for (_, body) in &mut got.bodies {
@@ -61,7 +60,6 @@ pub(crate) fn without_secrets(mut answer: Answer, knows_users: bool) -> Option<A
                     RegistryEntry::Setting(setting) if is_secret => {
                         setting.value = setting.value.as_deref().map(|value| secret_fingerprint(value).into());
                     }
-                    RegistryEntry::Key(key) if key.identity.is_some() && !knows_users => show_as_disabled(key),
                     RegistryEntry::Key(key) => key.secret = secret_fingerprint(&key.secret),
                     _ => continue,
                 }
@@ -75,15 +73,6 @@ pub(crate) fn without_secrets(mut answer: Answer, knows_users: bool) -> Option<A
         _ => {}
     }
     Some(answer)
-}
-
-/// Makes a key with an identity look disabled to an older gateway. A row that the gateway cannot decode would fail its
-/// lists of keys, and leave it with the key that it has cached.
-fn show_as_disabled(key: &mut AccessKey) {
-    (key.identity, key.secret) = (None, secret_fingerprint(&key.secret));
-    if key.state == KeyState::Enabled {
-        key.state = KeyState::Disabled;
-    }
 }
 
 /// The row that this put writes, if it is one that a gateway may write.
@@ -120,7 +109,7 @@ fn is_nodes_row(row_key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use holdfast_core::registry::{bucket_setting_name, setting_row_key};
-    use holdfast_core::types::bucket::KeyIdentity;
+    use holdfast_core::types::bucket::{AccessKey, KeyIdentity, KeyState};
     use holdfast_core::types::ids::{Dot, NodeId};
     use holdfast_core::types::record::Record;
     use holdfast_core::wire::request::GetOutcome;
@@ -128,7 +117,7 @@ mod tests {
     use super::*;
     use crate::cluster::remotes::{BucketSource, REMOTE_ADDRESSES, REMOTE_SECRETS, REPLICATION_ORDERS};
 
-    fn as_read(key: &AccessKey, knows_users: bool) -> AccessKey {
+    fn as_read(key: &AccessKey) -> AccessKey {
         let body = encode_entry_with(&RegistryEntry::Key(key.clone()), &[]);
         let got = GetOutcome {
             record: Record::new(),
@@ -140,7 +129,7 @@ mod tests {
             stand_ins: Vec::new(),
             holders_unheard: Vec::new(),
         };
-        let Some(Answer::Got(got)) = without_secrets(Answer::Got(got), knows_users) else {
+        let Some(Answer::Got(got)) = without_secrets(Answer::Got(got)) else {
             panic!("the row was withheld");
         };
         let RegistryEntry::Key(key) = decode_entry_row(&got.bodies[0].1).unwrap().entry else {
@@ -150,30 +139,20 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_that_knows_no_users_sees_their_keys_as_disabled() {
-        let key = |state, secret: &str, identity| AccessKey {
+    fn a_gateway_sees_all_of_a_key_but_its_secret() {
+        let key = |secret: &str| AccessKey {
             id: "anns-key".into(),
             secret: secret.into(),
             name: String::new(),
             created_ms: 0,
-            state,
+            state: KeyState::Enabled,
             policy: None,
             user: Some("ann".into()),
             boundary: None,
             expires_s: None,
-            identity,
+            identity: Some(KeyIdentity::default()),
         };
-        let (withheld, identity) = (secret_fingerprint("secret"), || Some(KeyIdentity::default()));
-        for (stored, shown) in [
-            (KeyState::Enabled, KeyState::Disabled),
-            (KeyState::Deleted, KeyState::Deleted),
-        ] {
-            let of_user = key(stored, "secret", identity());
-            assert_eq!(as_read(&of_user, true), key(stored, &withheld, identity()));
-            assert_eq!(as_read(&of_user, false), key(shown, &withheld, None));
-        }
-        let released = key(KeyState::Enabled, "secret", None);
-        assert_eq!(as_read(&released, false), key(KeyState::Enabled, &withheld, None));
+        assert_eq!(as_read(&key("secret")), key(&secret_fingerprint("secret")));
     }
 
     #[test]

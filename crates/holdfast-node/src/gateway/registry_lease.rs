@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdfast_core::types::ids::{NodeId, Tick};
-use holdfast_core::wire::PEER_LEVEL_MIN;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -83,7 +82,7 @@ impl RegistryLease {
     }
 
     fn node_to_ask(&self, nodes: &NodeConnections) -> Option<NodeId> {
-        nodes.next_of_level(PEER_LEVEL_MIN, NodeId(self.ask_from.load(Ordering::Relaxed)))
+        nodes.next_connected(NodeId(self.ask_from.load(Ordering::Relaxed)))
     }
 
     async fn call(&self, nodes: &NodeConnections, node: NodeId, request: LeaseRequest) -> LeaseReply {

@@ -2,7 +2,6 @@
 //! connections that carry the core's messages, and differ from those in their first byte.
 
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::{LEVEL_OF_0_4, PEER_LEVEL_MIN};
 
 use crate::cluster::remotes::{ReadSignature, SourceRead};
 use crate::cluster::{FORWARDED_BYTES_MAX, SecretAnswer, SecretQuestion};
@@ -31,14 +30,6 @@ pub(crate) struct QuestionMessage {
 }
 
 impl QuestionMessage {
-    /// The lowest format level of a node that can answer.
-    pub(crate) const fn level(&self) -> u16 {
-        match self.question {
-            SecretQuestion::DayKey(_) | SecretQuestion::Verify { .. } | SecretQuestion::Sign(..) => PEER_LEVEL_MIN,
-            SecretQuestion::Forward(_) => LEVEL_OF_0_4,
-        }
-    }
-
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = [&[FIRST_BYTE][..], &self.number.to_le_bytes()].concat();
         put_bytes(&mut out, self.key_id.as_bytes());

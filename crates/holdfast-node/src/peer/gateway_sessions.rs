@@ -49,8 +49,6 @@ pub struct GatewaySessions {
 struct Session {
     id: u128,
     certificate: Vec<u8>,
-    /// The newest format level that the gateway understands.
-    level: u16,
     outbox: Arc<PeerOutbox>,
     connections: Vec<AbortHandle>,
 }
@@ -97,17 +95,6 @@ impl GatewaySessions {
         self.sessions.lock().keys().copied().collect()
     }
 
-    pub fn is_below(&self, id: NodeId, level: u16) -> bool {
-        self.sessions
-            .lock()
-            .get(&id)
-            .is_some_and(|session| session.level < level)
-    }
-
-    pub fn is_any_below(&self, level: u16) -> bool {
-        self.sessions.lock().values().any(|session| session.level < level)
-    }
-
     fn begin(&self, hello: &Hello, certificate: &[u8], outbox: PeerOutbox) -> Result<Arc<PeerOutbox>, Refused> {
         let mut sessions = self.sessions.lock();
         if sessions.len() >= GATEWAYS_MAX && !sessions.contains_key(&hello.node) {
@@ -121,7 +108,6 @@ impl GatewaySessions {
         let session = Session {
             id: hello.session,
             certificate: certificate.to_vec(),
-            level: hello.format_levels.1,
             outbox: outbox.clone(),
             connections: Vec::new(),
         };

@@ -67,7 +67,6 @@ use outbox::{OutgoingMessage, PeerOutbox};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::Instant;
@@ -105,10 +104,6 @@ pub trait PeerReceiver: Send + Sync + 'static {
 
     /// Called right before queued messages are written to a member or a gateway. If it returns `false`, they are dropped.
     fn prepare_to_send(&self) -> bool;
-    /// The format level that the layout needs. Members below it are refused (rule L8).
-    fn member_level_min(&self) -> u16 {
-        0
-    }
 
     /// The members as this node knows them, for a node with which it has no session.
     fn member_list(&self) -> Vec<u8> {
@@ -311,13 +306,6 @@ impl Shared {
                 theirs.format_levels.0, theirs.format_levels.1, levels.0, levels.1
             ));
         }
-        let is_gateway = matches!(theirs.lane, Lane::GatewaySmall | Lane::GatewayBulk);
-        if !is_gateway && theirs.format_levels.1 < self.receiver.member_level_min() {
-            return Some(format!(
-                "the cluster uses a later kind of layout than the release of node {} can read; upgrade that node",
-                theirs.node
-            ));
-        }
         None
     }
 
@@ -480,28 +468,10 @@ impl PeerConnections {
         self.shared.set_members(members);
     }
 
-    /// Ends the sessions with members that cannot read the layout. There are such members if one went back to an earlier
-    /// release while it was cut off from the node that proposed the layout.
-    pub fn disconnect_older_members(&self) {
-        let too_old = self.too_old_levels();
-        let peers = Vec::from_iter(self.shared.peers.read().values().map(|(peer, _)| peer.clone()));
-        for peer in peers {
-            if peer.outbox.is_up() && too_old.contains(&peer.level.load(Ordering::Relaxed)) {
-                self.shared.accepted.disconnect(peer.id);
-                // Outgoing sessions cannot be signalled singly, so all of them reconnect. That loses no message.
-                std::mem::take(&mut *self.shared.reconnect.lock()).send_replace(());
-            }
-        }
-    }
-
-    fn too_old_levels(&self) -> Range<u16> {
-        1..self.shared.receiver.member_level_min()
-    }
-
     /// Asks which member listens at an address, and dials it there unless it is connected.
     pub async fn look_at(&self, address: SocketAddr) -> Result<(), WireError> {
         let id = dial::identify(&self.shared, address).await?;
-        // Member lists are exchanged, as that node may know members that we do not. Earlier releases do not answer.
+        // Member lists are exchanged, as that node may know members that we do not.
         let _ = member_lists::exchange(&self.shared, address.to_string()).await;
         if let Some(peer) = self.shared.peer(id).filter(|peer| !peer.outbox.is_up()) {
             *peer.found_at.lock() = Some(address);
@@ -521,18 +491,6 @@ impl PeerConnections {
         self.shared.gateways.ids()
     }
 
-    /// Whether this is a connected gateway that does not understand this format level.
-    #[must_use]
-    pub fn is_gateway_below(&self, id: NodeId, level: u16) -> bool {
-        self.shared.gateways.is_below(id, level)
-    }
-
-    /// Whether any connected gateway does not understand this format level.
-    #[must_use]
-    pub fn has_gateway_below(&self, level: u16) -> bool {
-        self.shared.gateways.is_any_below(level)
-    }
-
     /// How many gateways are connected.
     #[must_use]
     pub fn gateways(&self) -> usize {
@@ -550,7 +508,7 @@ impl PeerConnections {
     /// Counters of every peer, for metrics and the status page.
     #[must_use]
     pub fn status(&self) -> Vec<PeerStatus> {
-        let too_old = self.too_old_levels();
+        let too_old = 1..self.shared.config.format_levels.0;
         let peers = self.shared.peers.read();
         let status = |peer: &Peer| {
             let count = &peer.outbox.counters;

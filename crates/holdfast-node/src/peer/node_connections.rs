@@ -18,7 +18,6 @@ use rustls::ClientConfig;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::task::{AbortHandle, JoinSet};
@@ -47,8 +46,6 @@ struct NodeConnection {
     id: NodeId,
     address: Mutex<String>,
     outbox: PeerOutbox,
-    /// The node's newest format level, as of its last greeting.
-    level: AtomicU16,
 }
 
 struct Shared {
@@ -113,7 +110,6 @@ impl NodeConnections {
             let host = Arc::new(NodeConnection {
                 id,
                 address: Mutex::new(address),
-                level: AtomicU16::new(0),
                 outbox: PeerOutbox::new(small_queue_bytes_max, bulk_queue_bytes_max),
             });
             let dialling = tokio::spawn(keep_dialling(self.shared.clone(), host.clone()));
@@ -130,24 +126,14 @@ impl NodeConnections {
         }
     }
 
-    /// Whether this node runs a release below this format level.
-    pub fn is_below(&self, id: NodeId, level: u16) -> bool {
-        let nodes = self.nodes.read();
-        nodes
-            .get(&id)
-            .is_some_and(|(host, _)| host.level.load(Ordering::Relaxed) < level)
-    }
-
-    /// The first connected node of at least this format level, searched in a circle from this id.
-    pub fn next_of_level(&self, level: u16, from: NodeId) -> Option<NodeId> {
+    /// The first connected node, searched in a circle from this id.
+    pub fn next_connected(&self, from: NodeId) -> Option<NodeId> {
         let nodes = self.nodes.read();
         let mut hosts = nodes
             .range(from..)
             .chain(nodes.range(..from))
             .map(|(_, (host, _))| host);
-        hosts
-            .find(|host| host.outbox.is_up() && host.level.load(Ordering::Relaxed) >= level)
-            .map(|host| host.id)
+        hosts.find(|host| host.outbox.is_up()).map(|host| host.id)
     }
 
     /// Every node with its address, and whether it is connected.
@@ -259,8 +245,7 @@ async fn dial(
         let TlsConnection {
             mut reader, mut writer, ..
         } = handshake::dial(stream, shared.tls.clone(), name).await?;
-        let theirs = reader.hello().await?;
-        host.level.store(theirs.format_levels.1, Ordering::Relaxed);
+        reader.hello().await?;
         let hello = Hello {
             cluster: credentials.cluster,
             node: credentials.node,

@@ -18,7 +18,6 @@ use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::link::LinkReport;
 use holdfast_core::wire::load::{Load, LoadToken};
-use holdfast_core::wire::{LEVEL_OF_0_4, PEER_LEVEL_MIN};
 use holdfast_store::{ChunkSlice, Completions, LoadedRows, StoreFailure};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -27,7 +26,6 @@ use super::{Core, Inner, StopReason};
 use crate::clock::unix_ms;
 use crate::lease_protocol::is_lease_message;
 use crate::peer::{Hello, OnPieceRead, PeerReceiver, SendOutcome};
-use crate::runtime::gateways::messages::adapt_reply;
 use crate::runtime::leases::Requester;
 use crate::runtime::members::address_book::is_moves_message;
 
@@ -206,7 +204,6 @@ impl Inner {
         match effect {
             Effect::Send(to, mut envelope) => {
                 let Some(peers) = self.peers.get() else { return };
-                adapt_reply(&mut envelope.message, || peers.is_gateway_below(to, LEVEL_OF_0_4));
                 self.delay_departure(&mut envelope.message);
                 let (head, payload) = encode(&envelope);
                 let Ok(ticket) = self.ticket_for(to, &envelope, head.len() + payload.len()) else {
@@ -253,11 +250,7 @@ impl Inner {
             // `feed` runs the loads of rows. One that arrives here belongs to a stopping node, which needs no rows.
             Effect::Load(..) => {}
             // `feed` has already published the new layout, and `members::changes::follow` updates the member list.
-            Effect::LayoutChanged(_) => {
-                if let Some(peers) = self.peers.get() {
-                    peers.disconnect_older_members();
-                }
-            }
+            Effect::LayoutChanged(_) => {}
             // `feed` has already published the new registry, so this only wakes those who wait for a change.
             Effect::RegistryChanged(_) => {
                 self.registry_changes.send_replace(());
@@ -427,12 +420,6 @@ impl PeerReceiver for PeerEvents {
             inner.engine.write_out(inner.engine.last_write());
             !inner.engine.has_failed()
         })
-    }
-
-    fn member_level_min(&self) -> u16 {
-        self.inner
-            .upgrade()
-            .map_or(PEER_LEVEL_MIN, |inner| inner.layout().format_level())
     }
 
     fn member_list(&self) -> Vec<u8> {

@@ -56,6 +56,14 @@ impl Inner {
                  members that are down. Otherwise stop every server, and run `holdfast salvage DIR --as-last-copy` as \
                  `holdfast cluster status` says"
             ),
+            Notice::OlderMembers(older) if older.is_empty() => {
+                info!("no member of a release before 0.5.0 is running, so this node serves requests again");
+            }
+            Notice::OlderMembers(older) => error!(
+                members = Vec::from_iter(older.iter().map(|node| name_of(&layout, *node))).join(", "),
+                "this node refuses requests while members of a release before 0.5.0 run, because it cannot ask them \
+                 for their writes. Stop them, install this release there, and start them with the same data"
+            ),
             Notice::OldRowsNeedSalvage => self.mark_old_copies(),
             Notice::DutyDelayed(DiskDuty::DeclareDisks, obstacle) => {
                 info!(
@@ -68,7 +76,7 @@ impl Inner {
                 info!("this disk does not take the place of the failed one yet: {why}");
             }
             Notice::TakeOverRefused(refusal) => {
-                warn!("the take-over is stuck: {}", refusal_text(refusal, &layout));
+                warn!("the take-over is stuck: {}", refusal_text(refusal));
             }
             Notice::DutyDone(DiskDuty::DeclareDisks) => info!("the cluster now counts its members as disks"),
             Notice::DutyDone(DiskDuty::Replace(predecessor)) => {
@@ -82,7 +90,7 @@ fn obstacle_text(obstacle: &DutyObstacle, layout: &Layout, me: NodeId, predecess
     let predecessor = predecessor.and_then(|node| layout.member(node));
     let old = predecessor.map_or("the failed disk", |old| &old.name);
     let why = match obstacle {
-        DutyObstacle::Refused(refusal) => return refusal_text(refusal, layout),
+        DutyObstacle::Refused(refusal) => return refusal_text(refusal),
         DutyObstacle::ChangeUnderWay => return "another change of the members is under way".to_owned(),
         DutyObstacle::AutopilotOff => "the autopilot is off".to_owned(),
         DutyObstacle::OtherMemberAway(node) => format!("{} is down or refilling as well", name_of(layout, *node)),
@@ -128,12 +136,8 @@ fn shell_word(name: &str) -> String {
     format!("'{}'", name.replace('\'', r"'\''"))
 }
 
-fn refusal_text(refusal: &LayoutRefusal, layout: &Layout) -> String {
+fn refusal_text(refusal: &LayoutRefusal) -> String {
     match refusal {
-        LayoutRefusal::NeedsUpgrade(older) => format!(
-            "{} is not known to run a release that can count disks. Start it if it is down, and upgrade it",
-            name_of(layout, *older)
-        ),
         LayoutRefusal::NoMajority => "no majority of the members can vote".to_owned(),
         LayoutRefusal::WouldLoseData(_) => {
             "the failed disk may hold the only copies of some writes. `holdfast cluster replace --dry-run` has the \

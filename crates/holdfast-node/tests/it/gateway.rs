@@ -11,7 +11,7 @@ use holdfast_core::types::announcement::Announcement;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{NodeId, ObjectKey, Partition, Position, RequestId, SYSTEM_BUCKET};
 use holdfast_core::types::place::Place;
-use holdfast_core::wire::LEVEL_OF_0_3;
+use holdfast_core::wire::PEER_LEVEL_MIN;
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::message::{Envelope, Message, MessageHeader, OpId, RecordCopy, ReplicaWrite, WritePurpose};
 use holdfast_core::wire::request::{Get, Put, PutValue, WantedBodies};
@@ -59,7 +59,7 @@ impl NodeReceiver for Told {
 
 /// Connections like those of an admitted gateway, on which a test can send any message.
 pub fn connected(admitted: &GatewayIdentity) -> (NodeConnections, mpsc::UnboundedReceiver<Option<Message>>) {
-    connected_at_level(admitted, LEVEL_OF_0_3)
+    connected_at_level(admitted, PEER_LEVEL_MIN)
 }
 
 pub fn connected_at_level(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{NodeId, SYSTEM_BUCKET};
-use holdfast_core::wire::LEVEL_OF_0_3;
+use holdfast_core::wire::PEER_LEVEL_MIN;
 use holdfast_node::cluster::OpenedContext;
 use holdfast_node::gateway::request_admission;
 use holdfast_node::identity::keyring::SharedKey;
@@ -70,7 +70,7 @@ async fn a_gateway_offers_no_keys_and_its_open_session_ends_with_the_authority()
         ..credentials
     };
     let gateway =
-        NodeConnections::new(credentials, admitted.terms, (1, LEVEL_OF_0_3), Arc::new(IsUp(sender))).expect("usable");
+        NodeConnections::new(credentials, admitted.terms, (1, PEER_LEVEL_MIN), Arc::new(IsUp(sender))).expect("usable");
     gateway.connect(admitted.known_nodes);
     assert_eq!(is_up.recv().await, Some(true));
     node.rotate(SharedKey::Authority).await.expect("replaced");

@@ -1,8 +1,8 @@
-//! A running node speaks only to members and gateways of release 0.3.0 and later (rule L8).
+//! A running node speaks only to members and gateways of release 0.5.0 and later (rule L8).
 
 use std::time::Duration;
 
-use holdfast_core::wire::LEVEL_OF_0_3;
+use holdfast_core::wire::PEER_LEVEL_MIN;
 use holdfast_node::cluster::RootKey;
 use holdfast_node::gateway::request_admission;
 use holdfast_node::peer::PeerLimits;
@@ -26,13 +26,13 @@ async fn an_older_member_is_refused_and_reported_until_it_stops_or_is_upgraded()
     let new = start(new.data.clone(), new.founding.identity.clone(), new.listener.clone()).await;
     let is_too_old = |node: &RunningNode| node.peers()[0].is_too_old;
 
-    nodes[1].start_with(1, PeerLimits::default(), members.clone(), (1, LEVEL_OF_0_3 - 1));
+    nodes[1].start_with(1, PeerLimits::default(), members.clone(), (1, PEER_LEVEL_MIN - 1));
     wait_until(|| is_too_old(&new)).await;
     assert!(!new.peers()[0].up && !nodes[1].peers().is_up(new.node()));
     nodes[1].stop();
     wait_until(|| !is_too_old(&new)).await;
 
-    nodes[1].start_with(2, PeerLimits::default(), members, (1, LEVEL_OF_0_3));
+    nodes[1].start_with(2, PeerLimits::default(), members, (1, PEER_LEVEL_MIN));
     wait_until(|| new.peers()[0].up && nodes[1].peers().is_up(new.node())).await;
     assert!(!is_too_old(&new));
     new.stop().await.expect("stops");
@@ -43,8 +43,8 @@ async fn an_older_gateway_is_refused() {
     let scratch = TestDirectory::new();
     let (node, address, token) = alone(&scratch).await;
     let admit = async || request_admission(address, &token, 600).await.expect("admitted");
-    let (_older, mut events_of_older) = connected_at_level(&admit().await, LEVEL_OF_0_3 - 1);
-    let (_newer, mut events_of_newer) = connected_at_level(&admit().await, LEVEL_OF_0_3);
+    let (_older, mut events_of_older) = connected_at_level(&admit().await, PEER_LEVEL_MIN - 1);
+    let (_newer, mut events_of_newer) = connected_at_level(&admit().await, PEER_LEVEL_MIN);
     let is_up = timeout(Duration::from_secs(30), events_of_newer.recv()).await;
     assert!(matches!(is_up, Ok(Some(None))));
     assert!(

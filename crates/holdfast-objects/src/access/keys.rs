@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState, is_valid_key_id};
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::{ClusterClient, is_secret_of};
 use holdfast_node::random::random_u128;
@@ -69,12 +68,6 @@ pub(crate) async fn keys_where(
     backend: &Backend,
     is_wanted: &(dyn Fn(&AccessKey) -> bool + Sync),
 ) -> Result<Vec<AccessKey>, ReadFault> {
-    // Bypass the cached registry while there are older members, which create keys without waiting for the leases.
-    if backend.require_level(LEVEL_OF_0_4).is_err() {
-        let mut keys = backend.client.stored_access_keys().await?;
-        keys.retain(is_wanted);
-        return Ok(keys);
-    }
     let found = Mutex::new(Vec::new());
     let collect = |key: &AccessKey| {
         if is_wanted(key) {

@@ -1,10 +1,9 @@
-//! Checks a policy against the cluster: whether every member can read it, and whether its holder can
-//! use what it allows. What the text alone shows is found by [`AccessPolicy::warnings`].
+//! Checks a policy against the cluster: whether its holder can use what it allows.
+//! What the text alone shows is found by [`AccessPolicy::warnings`].
 
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState, is_key_id};
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::model::acl::AclPermission;
 use holdfast_s3::model::names::check_user_name;
@@ -18,18 +17,9 @@ use super::rights::acl_of;
 use super::strangers::unsigned_writes_warning;
 use super::{Caller, RequestSource, WantedAction};
 use crate::backend::Backend;
-use crate::error::BackendResult;
 
 /// Most buckets or users that the review of one policy checks, because each may cost a read of the registry.
 pub(crate) const NAMES_CHECKED_MAX: usize = 16;
-
-/// Refuses a policy that an older member cannot parse. That member would fail every request of its holder.
-pub fn require_readable(backend: &Backend, policy: &AccessPolicy) -> BackendResult<()> {
-    if policy.has_minio_keys() {
-        backend.require_level(LEVEL_OF_0_4)?;
-    }
-    Ok(())
-}
 
 /// [`AccessPolicy::require_enforceable`] for the policy of a key, user, group or role. Its grammar is checked elsewhere.
 pub(crate) fn require_enforceable(text: Option<&str>, stored: Option<&str>) -> S3Result<()> {

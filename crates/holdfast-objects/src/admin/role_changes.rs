@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_s3::limits::ATTACHED_POLICIES_MAX;
 use holdfast_s3::model::names::{check_policy_name, check_user_name};
 
@@ -77,7 +76,6 @@ async fn references_to(
     let mut references = BTreeMap::new();
     for name in names {
         check_policy_name(&name).map_err(|error| AdminError::Invalid(error.message))?;
-        backend.require_level(LEVEL_OF_0_4)?;
         let stamp = Identities::of(backend, operator).policy(&name).await?.stamp;
         references.insert(name, stamp);
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::cluster::secrets::TOKEN_KEY;
@@ -224,7 +223,6 @@ async fn replace_master_key(
 ) -> RequestResult<Option<&'static str>> {
     let (keyring, mut warning) = (&backend.keyring, None);
     if keyring.has_vault() && !replacement.to_file {
-        backend.require_level(LEVEL_OF_0_5)?;
         keyring.replace_in_vault(replacement, &members).await?;
     } else {
         // Read this node's master keys before the members report theirs, so that a change of the key file is noticed.

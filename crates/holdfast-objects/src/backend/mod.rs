@@ -27,7 +27,6 @@ use std::time::Duration;
 
 use holdfast_core::types::bucket::{Bucket, BucketOwnership, BucketSettings};
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::runtime::RunningNode;
@@ -36,7 +35,7 @@ use http::StatusCode;
 
 use crate::encryption::key_report::MasterKeyState;
 use crate::encryption::keyring::EncryptionKeys;
-use crate::error::{BackendResult, RequestError, RequestResult};
+use crate::error::{RequestError, RequestResult};
 use crate::server::conditions::MemberConditions;
 use crate::server::fairness::Fairness;
 use crate::server::load::LoadMeter;
@@ -188,22 +187,6 @@ impl Backend {
         if is_avoided { Err(NotReady::NoMasterKey) } else { Ok(()) }
     }
 
-    /// Refuses a setting that a member below this format level would ignore.
-    pub(crate) fn require_level(&self, level: u16) -> BackendResult<()> {
-        refuse_until_upgraded(self.server.view().has_member_below(level))
-    }
-
-    /// Like [`Self::require_level`], for a setting that an older gateway would mishandle too.
-    pub(crate) fn require_level_of_gateways_too(&self, level: u16) -> BackendResult<()> {
-        refuse_until_upgraded(self.has_member_or_gateway_below(level))
-    }
-
-    /// Whether a member, or a gateway that is connected to this node, is below this format level.
-    pub(crate) fn has_member_or_gateway_below(&self, level: u16) -> bool {
-        self.running_node().is_some_and(|node| node.has_gateway_below(level))
-            || self.server.view().has_member_below(level)
-    }
-
     /// The canonical id of the cluster, which owns the buckets without a user.
     pub fn cluster_id(&self) -> &str {
         self.cluster_id
@@ -213,12 +196,4 @@ impl Backend {
     pub(crate) fn owner_id<'a>(&'a self, ownership: &'a BucketOwnership) -> &'a str {
         ownership.user.as_deref().unwrap_or_else(|| self.cluster_id())
     }
-}
-
-fn refuse_until_upgraded(has_older_server: bool) -> BackendResult<()> {
-    if has_older_server {
-        let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
-        return Err(WriteError { state, fault }.into());
-    }
-    Ok(())
 }

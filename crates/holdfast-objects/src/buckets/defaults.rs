@@ -8,7 +8,6 @@
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::configuration::cors::default_origins;
 
@@ -45,10 +44,6 @@ pub async fn change_defaults(
     let mut new = old.clone();
     edit(&mut new);
     default_origins(&new.cors_origins)?;
-    if new != old && new != ClusterDefaults::default() {
-        // Require upgraded members: an older one would ignore the defaults, and so answer requests differently.
-        backend.require_level(LEVEL_OF_0_4)?;
-    }
     if old.drop_leading_slashes || !new.drop_leading_slashes {
         return store(backend, edit).await;
     }

@@ -8,7 +8,7 @@ use holdfast_s3::policy::AccessPolicy;
 use tracing::warn;
 
 use super::ownership::unknown_user;
-use crate::access::policy_review::{meaning_warnings, require_readable};
+use crate::access::policy_review::meaning_warnings;
 use crate::access::strangers::{log_if_closed, log_opened, switch_unsigned_writes};
 use crate::access::{Caller, OpenBucket, block_of};
 use crate::backend::Backend;
@@ -32,7 +32,6 @@ pub async fn set_bucket_policy(
     let (text, parsed) = policy.unzip();
     if let Some((text, policy)) = policy {
         policy.require_enforceable(text, bucket.access.policy.as_deref())?;
-        require_readable(backend, policy)?;
     }
     // Refuse unknown principals, because a `Deny` for a key's display name, or for a mistyped id, would stop no client.
     let mut users = Vec::new();

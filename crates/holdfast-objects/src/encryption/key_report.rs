@@ -33,7 +33,7 @@ pub struct MasterKeyReport {
     pub first: Option<String>,
     /// Whether the file's first key differs from the master key that now wraps the cluster keys.
     pub(crate) is_new: bool,
-    /// Absent unless the member has `--master-key-vault`. Release 0.4.0 ignores it.
+    /// Absent unless the member has `--master-key-vault`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vault: Option<VaultReport>,
     /// Where the cluster's master key is, if it has one. Every member knows that, so it is not sent.
@@ -120,7 +120,7 @@ impl KeyReplacement {
         let new = new.or_else(|| reports().find_map(|report| report.first.as_ref()));
         let obstacle = |(member, report): &MemberKey<'_>| {
             let why = match report {
-                None if member.up => "does not answer, or runs an older release",
+                None if member.up => "does not answer",
                 None if self.skips_down => return None,
                 None => "is down",
                 Some(report) if report.first.is_none() && (new.is_some() || !self.gives_up) => {
@@ -208,11 +208,7 @@ mod tests {
             ("- new new", "", ": n1 has no readable --master-key-file"),
             ("-?", "", ": n1 has no readable --master-key-file"),
             ("new new down", "skip", ""),
-            (
-                "new new silent",
-                "skip",
-                ": n3 does not answer, or runs an older release",
-            ),
+            ("new new silent", "skip", ": n3 does not answer"),
             ("new! new? new!", "", "but n2 can decrypt, at "),
             ("new! new! down", "", "has the current master key"),
             ("new! new! new!", "give up", ""),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFault};
+use holdfast_core::wire::request::{ReadFault, WriteFault};
 use holdfast_node::cluster::{BestMasterKeyPlace, CLUSTER_KEYS, ClusterClient, FROM_FILE, MasterKeyPlace, NAMED_KEYS};
 use holdfast_node::random::random_bytes;
 use holdfast_s3::encoding::binary::hex;
@@ -55,8 +55,6 @@ pub struct EncryptionKeys {
     last_report: Mutex<Option<MasterKeyReport>>,
     /// Whether most other nodes lack the master key too, as far as this node has asked them.
     pub is_missed_widely: AtomicBool,
-    /// Whether a member runs a release that cannot get the master key from Vault.
-    pub has_member_without_vault: AtomicBool,
     has_warned_of_unsigned: AtomicBool,
 }
 
@@ -80,7 +78,6 @@ impl EncryptionKeys {
             pinned: Mutex::default(),
             last_report: Mutex::default(),
             is_missed_widely: AtomicBool::new(false),
-            has_member_without_vault: AtomicBool::new(false),
             has_warned_of_unsigned: AtomicBool::new(false),
         }
     }
@@ -126,10 +123,6 @@ impl EncryptionKeys {
     async fn add_first_key(&self) -> BackendResult<Arc<str>> {
         let master = match &self.vault {
             None => return self.add_first_key_without_vault().await,
-            Some(_) if self.has_member_without_vault.load(Ordering::Relaxed) => {
-                let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
-                return Err(WriteError { state, fault }.into());
-            }
             Some(vault) => vault.first_key().await?,
         };
         Ok(self.add_key(None, &master, false).await?.0)

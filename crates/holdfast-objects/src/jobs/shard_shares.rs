@@ -5,7 +5,6 @@
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::planted::Planted;
-use holdfast_core::wire::LEVEL_OF_0_4;
 
 use super::is_mine;
 use crate::backend::Backend;
@@ -13,8 +12,8 @@ use crate::backend::Backend;
 /// The shards of a bucket that are assigned to this node. A witness gets none.
 pub(crate) fn own_shards(backend: &Backend, bucket: &Bucket) -> Vec<u16> {
     let (mut view, shards) = (backend.server.view(), 0..bucket.settings.shards);
-    // Assign whole buckets while an older member would skip its shards. A machine on half of its disks gets no work.
-    if view.has_member_below(LEVEL_OF_0_4) || view.half.is_some() || backend.client.is_planted(Planted::WorkNotShared) {
+    // A machine on half of its disks gets no work.
+    if view.half.is_some() || backend.client.is_planted(Planted::WorkNotShared) {
         return if is_mine(backend, &bucket.name) {
             shards.collect()
         } else {

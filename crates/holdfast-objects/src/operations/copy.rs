@@ -12,7 +12,6 @@ use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::condition::WriteCondition;
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::request::{ReadFault, UploadPart, WantedBodies};
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::encoding::binary::from_hex;
@@ -56,7 +55,7 @@ impl ObjectRef<'_> {
             self.inherit_tags(caller, wanted, &tags, &mut copy.headers).await?;
             if from.version.is_none() && (source.bucket.settings.id, source.key) == (self.bucket.settings.id, self.key)
             {
-                self.guard_copied_tags(&source.found, options.condition.as_deref_mut());
+                Self::guard_copied_tags(&source.found, options.condition.as_deref_mut());
             }
         }
         self.copy_sibling(&source, copy, options).await
@@ -64,10 +63,8 @@ impl ObjectRef<'_> {
 
     /// Makes a conditional copy onto itself fail if the object is amended after it was read (rule J5). A change of tags
     /// keeps the ETag, so `If-Match` alone would let the copy restore the old tags.
-    pub(super) fn guard_copied_tags(self, source: &FoundObject, condition: Option<&mut WriteCondition>) {
-        if let Some(condition) = condition.filter(|it| it.if_match.is_some())
-            && !self.backend.server.view().has_member_below(LEVEL_OF_0_4)
-        {
+    pub(super) fn guard_copied_tags(source: &FoundObject, condition: Option<&mut WriteCondition>) {
+        if let Some(condition) = condition.filter(|it| it.if_match.is_some()) {
             condition.amendments = source.amendments;
         }
     }

@@ -6,7 +6,6 @@
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::lock::{Lock, Retention};
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
 use holdfast_core::wire::request::{StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
@@ -135,15 +134,8 @@ impl ObjectRef<'_> {
                     error
                 }
             };
-            if is_first_of_null {
-                if !locks {
-                    return Ok(found);
-                }
-                // A null version's first lock needs upgraded members: an older coordinator would omit its fence.
-                if self.backend.server.view().has_member_below(LEVEL_OF_0_4) {
-                    let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
-                    return Err(WriteError { state, fault }.into());
-                }
+            if is_first_of_null && !locks {
+                return Ok(found);
             }
             if locks {
                 self.unjudged().keep_key(&found.sibling.content.headers).await?;

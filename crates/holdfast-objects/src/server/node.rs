@@ -63,7 +63,8 @@ impl Server for NodeServer {
         let seen: BTreeMap<NodeId, Seen> = node.members().into_iter().map(|seen| (seen.node, seen)).collect();
         let all_addresses: BTreeMap<NodeId, _> = node.addresses().into_iter().map(|at| (at.node, at)).collect();
         let up = node.members_up();
-        let too_old = Vec::from_iter(node.peers().into_iter().filter(|peer| peer.is_too_old));
+        let mut too_old = node.older_members();
+        too_old.extend(node.peers().iter().filter(|peer| peer.is_too_old).map(|peer| peer.id));
         let members = layout.members().iter().map(|member| {
             let seen = seen.get(&member.id);
             let addresses = all_addresses.get(&member.id);
@@ -80,7 +81,7 @@ impl Server for NodeServer {
                 capacity_bytes: member.capacity_bytes,
                 is_witness: member.is_witness,
                 up: up.contains(&member.id),
-                is_too_old: too_old.iter().any(|peer| peer.id == member.id),
+                is_too_old: too_old.contains(&member.id),
                 state: seen.map_or(MemberState::Unheard, |seen| seen.state),
                 since_ms: seen.map_or(0, |seen| seen.since_ms),
                 maintenance: seen.is_some_and(|seen| seen.maintenance.is_some()),
@@ -121,6 +122,9 @@ impl Server for NodeServer {
     /// nodes can do more. Half of a single machine is ready, because no other node could serve its reads (rule T5).
     fn ready(&self) -> Result<(), NotReady> {
         let node = &self.running;
+        if !node.older_members().is_empty() {
+            return Err(NotReady::OlderMember);
+        }
         let (layout, up) = (node.layout(), node.members_up());
         let reached = layout.voters().filter(|voter| up.contains(voter)).count();
         let members = layout.voters().count();

@@ -35,6 +35,9 @@ pub enum NotReady {
         /// The number of members in the cluster.
         members: usize,
     },
+    /// A member runs a release that is too old to connect, so this node refuses requests (rule L8).
+    #[error("this node refuses requests while a member of a release before 0.5.0 runs")]
+    OlderMember,
     /// The members have not answered the announcement of this node's start, so it abstains from reads (rule S1).
     #[error("this node has just started, and waits for the members to confirm its disk")]
     Unconfirmed,
@@ -76,6 +79,7 @@ impl NotReady {
     pub const fn advice(self) -> &'static str {
         match self {
             Self::Minority { .. } => "use another node; start the missing nodes or repair the network",
+            Self::OlderMember => "upgrade or stop that member; `holdfast cluster status` names it",
             Self::Unconfirmed => {
                 "use another node, or wait a few seconds; `holdfast cluster status` names slow members"
             }

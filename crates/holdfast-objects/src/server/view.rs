@@ -49,16 +49,6 @@ pub struct ClusterView {
     pub returned: BTreeSet<NodeId>,
 }
 
-impl ClusterView {
-    /// Whether a member is known to run a release with a lower format level (rule L8).
-    pub fn has_member_below(&self, level: u16) -> bool {
-        self.members
-            .iter()
-            .filter_map(|member| member.facts.as_ref())
-            .any(|facts| facts.format_level < level)
-    }
-}
-
 /// A member, as another node sees it.
 #[derive(Clone, Debug)]
 pub struct MemberStatus {

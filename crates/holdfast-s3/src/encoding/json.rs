@@ -18,11 +18,6 @@ pub(crate) fn parse(text: &str) -> Result<Value, String> {
     check_names(text).map(|()| value)
 }
 
-/// Whether the JSON object has a member `name`, not counting nested ones. `None` if the text is not JSON.
-pub fn has_member(object: &str, name: &str) -> Option<bool> {
-    Some(serde_json::from_str::<Value>(object).ok()?.get(name).is_some())
-}
-
 /// Refuses valid JSON in which an object has two members of one name. The parser would silently keep
 /// only the last.
 pub fn check_names(mut json: &str) -> Result<(), String> {

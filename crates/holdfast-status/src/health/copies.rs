@@ -9,6 +9,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::types::member::facts::{Hinted, Trust};
+use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::quorum::{ZoneRule, majority};
 use holdfast_objects::server::MemberStatus;
 use holdfast_objects::storage::hidden_buckets::HiddenBucket;
@@ -120,6 +121,11 @@ impl ClusterHealth<'_> {
 
     /// Names the kinds of requests that fail now, in sentences.
     pub(super) fn failing_requests(&self) -> Option<String> {
+        // Gossip does not show a member of release 0.1.0 as running, so only later ones stop the requests (rule L8).
+        let is_running = |member: &MemberStatus| matches!(member.state, MemberState::Up | MemberState::Suspect);
+        if self.refused_members().any(is_running) {
+            return Some("Upgraded nodes refuse all reads and writes.".to_owned());
+        }
         let is_short = self.has_short_stripes();
         let needs_read_only = is_short && self.are_stripes_readable_with_idle_disks();
         let (mut reads, mut writes, mut all_writes, mut rounds) = (is_short && !needs_read_only, false, true, false);

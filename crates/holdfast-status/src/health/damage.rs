@@ -16,8 +16,7 @@ use crate::layout_change::member_names;
 use crate::wording::counted;
 
 impl ClusterHealth<'_> {
-    /// The members whose damage prevents a removal, by gossip or by their reports. A report is more recent, and release
-    /// 0.4.0 does not gossip damage.
+    /// The members whose damage prevents a removal, by gossip or by their reports. A report is more recent.
     pub(super) fn damaged_members(&self) -> BTreeSet<NodeId> {
         let is_damaged = |report: &MemberReport| {
             report.damage.is_some() || report.has_unreadable_chunks || report.registers.is_some()

@@ -52,11 +52,14 @@ impl ClusterHealth<'_> {
         findings
     }
 
-    /// Reports the members that run, but whose release this node refuses (rule L8).
+    /// The members that run, but whose release this node refuses (rule L8).
+    pub(super) fn refused_members(&self) -> impl Iterator<Item = &MemberStatus> {
+        let members = self.view.members.iter();
+        members.filter(|member| member.is_too_old && self.layout.role(member.id) != Some(MemberRole::Gone))
+    }
+
     pub(super) fn too_old_members(&self) -> Option<HealthFinding> {
-        let is_refused =
-            |member: &&MemberStatus| member.is_too_old && self.layout.role(member.id) != Some(MemberRole::Gone);
-        let refused = Vec::from_iter(self.view.members.iter().filter(is_refused));
+        let refused = Vec::from_iter(self.refused_members());
         let (verb, them) = if refused.len() == 1 {
             ("runs", "it")
         } else {
@@ -290,7 +293,7 @@ impl ClusterHealth<'_> {
     /// Names the members whose file system reports no size, as ramfs and some FUSE file systems do.
     fn unknown_sizes(&self) -> Option<HealthFinding> {
         let unknown = self.reporting().filter(|(member, report)| {
-            // A report without a file system comes from a member that has no disk, or from an old release.
+            // A report without a file system comes from a member that has no disk.
             report.file_system.is_some() && report.disk_bytes.is_none()
                 || self.has_metadata_device(member) && self.metadata_space(member).is_none()
         });

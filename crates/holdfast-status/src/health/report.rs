@@ -32,7 +32,7 @@ pub(crate) struct MemberReport {
     pub(crate) path: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) drive: Option<Drive>,
-    /// Ids of the member's drives, which are equal for members on one drive. Release 0.4.0 sends none.
+    /// Ids of the member's drives, which are equal for members on one drive.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) drive_ids: Vec<u32>,
     /// Whether the member runs with `--allow-shared-disk`.
@@ -41,7 +41,7 @@ pub(crate) struct MemberReport {
     /// Whether the member runs with `--capacity`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_set_capacity: bool,
-    /// The first few nodes that have asked this member for the place of a dead one. Release 0.4.0 sends none.
+    /// The first few nodes that have asked this member for the place of a dead one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) returning: Vec<ReturnReport>,
     /// The member refills because its disk was rolled back to an older state, not lost (rule T7).
@@ -77,11 +77,11 @@ pub(crate) struct MemberReport {
     /// Used and total bytes of the member's metadata device, and whether that is full (rule K7).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) metadata: Option<(u64, u64, bool)>,
-    /// An id that is equal for members that share a file system. Release 0.2.0 does not send it.
+    /// An id that is equal for members that share a file system.
     pub(crate) file_system: Option<u32>,
     /// Whether the member refuses new data.
     pub(crate) is_full: bool,
-    /// The space that deleted small objects still take on the member, if any. Release 0.3.0 does not send it.
+    /// The space that deleted small objects still take on the member, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) dead_bytes: Option<u64>,
     /// The size of the member's store. Measured only while some member refills its disk, and for a preview.
@@ -89,7 +89,7 @@ pub(crate) struct MemberReport {
     /// The average growth of the member's store while its size is being measured.
     pub(crate) refill_bytes_per_s: u64,
     pub(crate) certificate: Option<CertificateValidity>,
-    /// The state of the member's master key. Release 0.2.0 does not send it.
+    /// The state of the member's master key.
     pub(crate) master_key: Option<MasterKeyReport>,
     pub(crate) unsafe_no_sync: bool,
     /// Objects that were damaged on several nodes at once, since the member started.
@@ -104,7 +104,7 @@ pub(crate) struct MemberReport {
     /// The state of the member's damaged registers. Absent while it knows of none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) registers: Option<RegisterReport>,
-    /// The member's damage, while its disk counts as damaged (rule R5). Release 0.4.0 does not send it.
+    /// The member's damage, while its disk counts as damaged (rule R5).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) damage: Option<DamageReport>,
     /// The ids of the homes for which the member holds most hints, each with the number of hints.

@@ -263,6 +263,16 @@ fn members_of_a_refused_release_are_to_be_upgraded_and_not_removed() {
         assert_eq!(found.problem, problem);
         assert!(found.action().contains("install this release"), "{}", found.action());
         assert!(found.plan.is_none() && found.others.is_empty());
+        assert!(!found.risk.contains("refuse"), "{}", found.risk);
+
+        story.member(refused[0]).state = MemberState::Up;
+        let found = story.judge().diagnosis.unwrap();
+        assert_eq!(found.problem, problem);
+        assert!(
+            found.risk.starts_with("Upgraded nodes refuse all reads and writes."),
+            "{}",
+            found.risk
+        );
     }
 }
 

@@ -114,7 +114,7 @@ pub(super) fn code_edits(
         let choice = match wanted {
             WantedCode::Exactly(choice) => choice,
             WantedCode::Auto => match auto(Some(*row)) {
-                // A bucket that keeps copies gets no new entry in the layout, which would only shut older releases out.
+                // A bucket that keeps copies gets no new entry in the layout.
                 None if layout.target_code(row.copies()).is_none() => layout.code_choice(row.id),
                 code => code.into(),
             },

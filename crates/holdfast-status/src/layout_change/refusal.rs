@@ -95,11 +95,6 @@ pub fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets: &[Name
             &format!("{} is up", name(node)),
             "use `holdfast cluster drain`, which keeps all copies meanwhile",
         ),
-        LayoutRefusal::NeedsUpgrade(node) => unavailable(
-            "needs_upgrade",
-            &format!("{} is not known to run a release that can make this change", name(node)),
-            "upgrade all nodes, then try again",
-        ),
         LayoutRefusal::HasMajority => conflict(
             "has_majority",
             &format!("a majority of the {noun}s can vote"),

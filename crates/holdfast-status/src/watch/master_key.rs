@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_node::cluster::MasterKeyPlace;
 use holdfast_objects::encryption::key_report::{
     MasterKeyReport, MasterKeyState, MemberKey, is_better_served_elsewhere,
@@ -59,8 +58,6 @@ async fn follow_state(state: &WatchState, mut changes: Option<Receiver<()>>) {
     let mut last = None;
     loop {
         if keyring.has_vault() {
-            let is_older = state.backend.server.view().has_member_below(LEVEL_OF_0_5);
-            keyring.has_member_without_vault.store(is_older, Ordering::Relaxed);
             keyring.await_vault().await;
         }
         state.read_master_key_file().await;

@@ -43,8 +43,7 @@ pub(super) enum WatchMessage {
     SignedOut(String),
     /// The sender asks for the receiver's report.
     ReportWanted,
-    /// The sender asks for a report with the size of the store. An older release takes this for
-    /// `ReportWanted`.
+    /// The sender asks for a report with the size of the store.
     SizeWanted,
     /// The sender's report about itself.
     Report(Box<MemberReport>),

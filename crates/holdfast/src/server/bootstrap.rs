@@ -1,7 +1,6 @@
 //! Makes a new node a member of a cluster: it founds one or joins one (rule L7).
 
 use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
-use holdfast_core::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::{
     CredentialSource, FoundConfig, Founder, FoundingError, JOINING_KEY_FILE, JoinConfig, NodeDescription, Registration,
@@ -45,8 +44,7 @@ pub async fn bootstrap(
         BootstrapMode::Alone => {
             check_intended(config)?;
             let root = secrets::root_key(config)?;
-            let founding =
-                found_alone(&data, description, encode_cluster(config, root, || true)).map_err(founding_failure)?;
+            let founding = found_alone(&data, description, encode_cluster(config, root)).map_err(founding_failure)?;
             if config.provisioning.import.is_some() {
                 tracing::info!(cluster = %founding.identity.cluster, "this node founded a cluster for the import");
                 return Ok(founding.identity);
@@ -91,9 +89,6 @@ pub async fn bootstrap(
                 write_secret(path, &token)?;
             }
             if let Some(worker) = worker {
-                if is_one_machine(config) {
-                    founder.require_level(LEVEL_OF_0_4);
-                }
                 worker.report(NodeProgress::Founding(founder.token()));
             }
             if worker.is_none() || *members as usize > config.directories.len() {
@@ -127,10 +122,9 @@ async fn found_or_return(
     returning: Option<JoinConfig>,
 ) -> Result<NodeIdentity, Failure> {
     let (own, root) = (founder.token().cluster, secrets::root_key(config)?);
-    let all_know_zones = founder.all_have_level(LEVEL_OF_0_5);
     let existing = async move { Some(join_existing(returning?, own).await) };
     tokio::select! {
-        founding = founder.run(listener, encode_cluster(config, root, all_know_zones)) => {
+        founding = founder.run(listener, encode_cluster(config, root)) => {
             let founding = founding.map_err(founding_failure)?;
             info!(cluster = %founding.identity.cluster, members = founding.members.len(), "the cluster is founded");
             Ok(founding.identity)
@@ -263,7 +257,6 @@ fn is_one_machine(config: &ServerConfig) -> bool {
 fn encode_cluster(
     config: &ServerConfig,
     root: RootKey,
-    all_know_zones: impl Fn() -> bool,
 ) -> impl FnOnce(&[Registration]) -> Result<Vec<u8>, SettingsError> {
     move |nodes| {
         let cluster = ClusterSpec::found(nodes, PARTITION_BITS, root)?;
@@ -274,13 +267,7 @@ fn encode_cluster(
         } else {
             cluster
         };
-        // No member of an earlier release can start beside a witness, so all will know zones.
-        Ok(if all_know_zones() || cluster.layout.has_witness() {
-            cluster.counting_zones()
-        } else {
-            cluster
-        }
-        .encode())
+        Ok(cluster.counting_zones().encode())
     }
 }
 

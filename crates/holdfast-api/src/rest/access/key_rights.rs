@@ -7,8 +7,6 @@ use std::sync::Arc;
 
 use holdfast_client::types::access::{KeyRights, RightName};
 use holdfast_node::clock::unix_ms;
-use holdfast_objects::access::policy_review::require_readable;
-use holdfast_objects::backend::Backend;
 use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_s3::policy::past_view::PastView;
 use holdfast_s3::policy::ready_made::{KeyRight, KeyScope};
@@ -17,7 +15,7 @@ use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use crate::problem::{ApiResult, Problem};
 
 /// Returns the validated policy text for the requested rights, or `None` if no field is set.
-pub(crate) fn policy_of(wanted: KeyRights, backend: &Backend) -> ApiResult<Option<Arc<str>>> {
+pub(crate) fn policy_of(wanted: KeyRights) -> ApiResult<Option<Arc<str>>> {
     if wanted.rights.is_none() && (wanted.buckets.is_some() || wanted.prefix.is_some() || wanted.until.is_some()) {
         return Err(Problem::bad_request(
             "`buckets`, `prefix` and `until` need `rights`",
@@ -51,12 +49,12 @@ pub(crate) fn policy_of(wanted: KeyRights, backend: &Backend) -> ApiResult<Optio
     };
     let text = AccessPolicy::text_of(text.as_bytes())?;
     // A generated policy can be invalid too: many buckets make it too long.
-    require_readable(backend, &AccessPolicy::parse(text, PolicyHolder::AccessKey)?)?;
+    AccessPolicy::parse(text, PolicyHolder::AccessKey)?;
     Ok(Some(text.into()))
 }
 
 /// Returns the validated boundary of a new key, which is a policy or a view of the past.
-pub(crate) fn boundary_of(text: Option<String>, backend: &Backend) -> ApiResult<Option<Arc<str>>> {
+pub(crate) fn boundary_of(text: Option<String>) -> ApiResult<Option<Arc<str>>> {
     let view = text.as_deref().map_or(Ok(None), PastView::requested).map_err(|why| {
         Problem::bad_request(
             format!("the boundary is no valid view of the past: {why:.400}"),
@@ -70,7 +68,7 @@ pub(crate) fn boundary_of(text: Option<String>, backend: &Backend) -> ApiResult<
         policy: text,
         ..KeyRights::default()
     };
-    policy_of(boundary, backend)
+    policy_of(boundary)
 }
 
 const fn right(name: RightName) -> KeyRight {

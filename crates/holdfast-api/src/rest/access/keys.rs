@@ -127,7 +127,7 @@ pub(crate) async fn create(
     let Ok(operator) = caller.require_key_manager() else {
         return created(&app.backend, &caller, create_own(&app, &caller, &query, body).await?).await;
     };
-    let mut key = key_of(document(body).await?, &query, &app.backend)?;
+    let mut key = key_of(document(body).await?, &query)?;
     past_keys::admit(&app.backend, &caller, &mut key).await?;
     let identities = Identities::of(&app.backend, operator).reusing_names(!query.once);
     let stored = if query.reuse {
@@ -159,7 +159,7 @@ async fn create_own(app: &RestState, caller: &Caller, query: &NewKeyQuery, body:
     if chooses && caller.user_kind() != Some(UserKind::Shared) {
         caller.require_operator()?;
     }
-    let mut key = key_of(new, query, &app.backend)?;
+    let mut key = key_of(new, query)?;
     past_keys::admit(&app.backend, &caller, &mut key).await?;
     Ok(KeyOwner::of(&app.backend, &caller)?.create(key).await?)
 }
@@ -283,7 +283,7 @@ pub(crate) async fn replace_policy(
     body: Body,
 ) -> ApiResult<SortedJson<KeyChanged>> {
     caller.require_key_manager()?;
-    let policy = policy_of(document(body).await?, &state.backend)?;
+    let policy = policy_of(document(body).await?)?;
     let Some(policy) = policy else {
         return Err(Problem::bad_request(
             "the body has neither `policy` nor `rights`",
@@ -372,7 +372,7 @@ fn key_json(key: &AccessKey, warnings: Vec<String>) -> Key {
 }
 
 /// Builds an access key from a request, with all checks that do not depend on other keys.
-fn key_of(new: NewKey, query: &NewKeyQuery, backend: &Backend) -> ApiResult<AccessKey> {
+fn key_of(new: NewKey, query: &NewKeyQuery) -> ApiResult<AccessKey> {
     if new.name.chars().count() > 256 || new.name.chars().any(char::is_control) {
         return Err(Problem::bad_request(
             "the name of a key must have at most 256 characters and no control characters",
@@ -409,9 +409,9 @@ fn key_of(new: NewKey, query: &NewKeyQuery, backend: &Backend) -> ApiResult<Acce
         } else {
             KeyState::Enabled
         },
-        policy: policy_of(rights, backend)?,
+        policy: policy_of(rights)?,
         user: new.user.map(Into::into),
-        boundary: boundary_of(new.boundary, backend)?,
+        boundary: boundary_of(new.boundary)?,
         expires_s: new.expires.map(|text| future_s("expires", &text)).transpose()?,
         identity: None,
     };

@@ -7,7 +7,6 @@ use holdfast_client::types::identity::{NewPolicy, PolicyJson, PolicyList};
 use holdfast_objects::access::identity::{Labels, StoredPolicy};
 use holdfast_objects::admin::identity::{AdminError, Identities, IfExists};
 use holdfast_objects::admin::slips::policy_slips;
-use holdfast_objects::backend::Backend;
 use holdfast_s3::model::names::check_policy_name;
 use holdfast_s3::policy::built_in::built_in;
 use holdfast_s3::policy::dialect::{AdminRights, Dialect, translate};
@@ -116,7 +115,7 @@ pub(crate) async fn set(
     let (name, new) = (name.checked()?, document::<NewPolicy>(body).await?);
     let dialect = new.dialect.as_deref().map_or(Some(Dialect::Aws), Dialect::from_name);
     let dialect = dialect.ok_or_else(|| Problem::bad_request("`dialect` is unknown", "write aws or minio"))?;
-    let text = text_of(new.allows, dialect, &app.backend)?;
+    let text = text_of(new.allows, dialect)?;
     let mut labels = None;
     if let Some(description) = new.description {
         // Keeps the path and the tags that IAM may have given the policy.
@@ -142,7 +141,7 @@ pub(crate) async fn set(
     Ok(answer)
 }
 
-fn text_of(mut allows: KeyRights, dialect: Dialect, backend: &Backend) -> ApiResult<String> {
+fn text_of(mut allows: KeyRights, dialect: Dialect) -> ApiResult<String> {
     if allows.until.is_some() {
         // `until` becomes a `Deny`, which would also refuse what the other policies of a user allow.
         return Err(Problem::bad_request(
@@ -151,10 +150,10 @@ fn text_of(mut allows: KeyRights, dialect: Dialect, backend: &Backend) -> ApiRes
         ));
     }
     let text = match dialect {
-        Dialect::Aws => policy_of(allows, backend)?.map(|text| text.to_string()),
+        Dialect::Aws => policy_of(allows)?.map(|text| text.to_string()),
         Dialect::Minio => {
             let text = allows.policy.take();
-            if policy_of(allows, backend)?.is_some() {
+            if policy_of(allows)?.is_some() {
                 return Err(Problem::bad_request(
                     "the dialect minio excludes `rights`",
                     "send only `policy`, or leave out `dialect`",

@@ -95,7 +95,7 @@ pub(crate) async fn set(
     let operator = caller.require_operator()?;
     let (name, mut new) = (name.checked()?, document::<RoleDefinition>(body).await?);
     let until_s = new.allows.until.take().as_deref().map(until_s).transpose()?;
-    let policy = policy_of(new.allows, &app.backend)?;
+    let policy = policy_of(new.allows)?;
     if policy.is_none() && new.policies.as_ref().is_none_or(Vec::is_empty) {
         return Err(Problem::bad_request(
             "the role allows nothing",

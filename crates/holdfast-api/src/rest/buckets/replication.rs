@@ -148,7 +148,7 @@ pub(crate) async fn read(
         has_lock: settings.versioning == Versioning::Locked,
         is_replica: settings.import == ImportState::Replica,
         is_promoted: settings.import == ImportState::Promoted,
-        can_demote: site.can_demote,
+        can_demote: true,
         demoted_ms: site.origin.as_ref().and_then(|origin| origin.demoted_ms),
         returned_ms: site.origin.as_ref().and_then(|origin| origin.returned_ms),
         origin_id: site.origin.map(|origin| origin.id),

@@ -159,7 +159,6 @@ pub(crate) async fn set(
     let (name, webhook) = (name.checked()?, stored_webhook(document(body).await?));
     let invalid = |why| Problem::bad_request(format!("the webhook cannot be used: {why}"), "correct that setting");
     webhook.validate().map_err(invalid)?;
-    webhook.require_support(&app.backend)?;
     if query.accept_loss != Some(true) {
         require_kept(&app.backend, operator, &name, &webhook).await?;
     }

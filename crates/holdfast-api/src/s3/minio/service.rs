@@ -33,8 +33,7 @@ pub(super) struct AdminRequest {
     pub(super) query: String,
     /// Identifies the client, in a form that becomes invalid when the client's secret is replaced.
     pub(super) ticket: String,
-    /// The facts about the client's request that policy conditions test. A gateway of release 0.4.0 omits this field.
-    #[serde(default)]
+    /// The facts about the client's request that policy conditions test.
     pub(super) source: ForwardedSource,
     #[serde(skip)]
     pub(super) body: Vec<u8>,

@@ -126,7 +126,6 @@ async fn set_webhook(input: &CallInput<'_>, line: &ConfigLine<'_>) -> Reply {
     match fields.get("enable").map_or("on", String::as_str) {
         "on" | "true" => {
             let webhook = changed_webhook(stored.unwrap_or_default(), &fields)?;
-            webhook.require_support(backend)?;
             require_kept(backend, operator, &name, &webhook).await?;
             input.audit(&name, &webhook.origin());
             webhooks::set(backend.client_for(operator), operator, &name, &webhook).await?;

@@ -305,7 +305,7 @@ fn i6_no_other_key_reaches_an_operators_route() {
     }
 }
 
-/// `tests/identity/test_upgrade.py` shows that release 0.3.0 refuses a key with an identity.
+/// `tests/backups/test_identities.py` shows that release 0.3.0 refuses to restore a key with an identity.
 #[test]
 fn i7_a_server_refuses_what_it_could_misread() {
     let site = Site::new();

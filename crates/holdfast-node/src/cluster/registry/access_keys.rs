@@ -4,7 +4,7 @@
 //! cheap. Ids that no key can have are refused without a read. So are ids of a form that only operators
 //! choose, while a member's registry is under its lease. Reads of other unknown ids are queued ([`super::lookups`]).
 
-use holdfast_core::registry::{RegistryEntry, USER_PREFIX, access_key_row_key};
+use holdfast_core::registry::{RegistryEntry, access_key_row_key};
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
 use holdfast_core::wire::request::{ReadFault, WriteError};
 
@@ -85,19 +85,6 @@ impl ClusterClient {
             self.await_holders(&access_key_row_key(id), changed.tick).await;
         }
         Ok(key)
-    }
-
-    /// Whether the stored access key of this id has a `KeyIdentity`, or the key's user has an entry in the registry.
-    /// Asks a majority.
-    pub(crate) async fn needs_identity(&self, key: &AccessKey) -> Result<bool, ReadFault> {
-        let (row, _) = self.read_entry(access_key_row_key(&key.id)).await?;
-        if key_in(row.entry()).is_some_and(|stored| stored.identity.is_some()) {
-            return Ok(true);
-        }
-        let Some(user) = key.user.as_deref() else {
-            return Ok(false);
-        };
-        Ok(self.confirmed_setting(&[USER_PREFIX, user].concat()).await?.is_some())
     }
 
     /// Writes an access key unless the cluster has ever had its id, so that a disabled or deleted key

@@ -8,6 +8,7 @@ use crate::founding::proof::{CredentialKind, JoinKey, Prover, SharedSecret, Tran
 use crate::founding::token::TokenSecret;
 use crate::peer::{FrameReader, FrameWriter};
 use holdfast_core::types::ids::ClusterId;
+use holdfast_core::wire::PEER_LEVEL_MIN;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -141,18 +142,13 @@ async fn receive_message(reader: &mut FrameReader) -> Result<JoinMessage, Challe
     }
 }
 
-/// Returns a joining node's newest format level, or refuses the node if that is below `level_min`. A release that does
-/// not know the question disconnects.
-pub async fn require_level(
-    level_min: u16,
-    reader: &mut FrameReader,
-    writer: &mut FrameWriter,
-) -> Result<u32, ChallengeFailure> {
+/// Refuses a joining node whose release is too old (rule L8). One that does not know the question disconnects.
+pub async fn require_level(reader: &mut FrameReader, writer: &mut FrameWriter) -> Result<(), ChallengeFailure> {
     send_message(writer, &JoinMessage::AskLevel).await?;
     match receive_message(reader).await {
-        Ok(JoinMessage::Level(level)) if level >= level_min.into() => Ok(level),
+        Ok(JoinMessage::Level(level)) if level >= PEER_LEVEL_MIN.into() => Ok(()),
         _ => Err(ChallengeFailure::Later(format!(
-            "the cluster needs format level {level_min}, and the node did not confirm that level; upgrade it"
+            "the cluster needs format level {PEER_LEVEL_MIN}, and the node did not confirm that level; upgrade it"
         ))),
     }
 }

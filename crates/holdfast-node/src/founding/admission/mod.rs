@@ -48,12 +48,6 @@ pub(crate) enum Entitlement {
 #[async_trait]
 pub(crate) trait Admitter: Send + Sync + 'static {
     async fn proof_keys(&self) -> Result<ProofKeys, ChallengeFailure>;
-    /// The format level that a joining node must understand, or be refused (rule L8).
-    fn level_min(&self) -> u16;
-
-    /// Records the format level of a node that is about to register.
-    fn note_level(&self, _level: u32) {}
-
     /// Makes the node's id durable. Returns it with the message `Registered`.
     async fn register(&self, applicant: &Applicant) -> Result<(NodeId, JoinMessage), ChallengeFailure>;
     /// Waits until the node can start, and returns what it needs for that.
@@ -140,8 +134,7 @@ impl JoinService {
     ) -> Result<(), ChallengeFailure> {
         let applicant = challenge(&self.admitter.proof_keys().await?, reader, writer).await?;
         drop(unproved);
-        let level = require_level(self.admitter.level_min(), reader, writer).await?;
-        self.admitter.note_level(level);
+        require_level(reader, writer).await?;
         let (node, registered) = self.admitter.register(&applicant).await?;
         send_message(writer, &registered).await?;
         let answer = tokio::select! {

@@ -20,7 +20,6 @@ use holdfast_core::layout::MEMBERS_MAX;
 use holdfast_core::types::ids::{ActorId, NodeId};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, interval_at};
@@ -94,18 +93,6 @@ impl Founder {
             registrar: Registrar::new(config.data, state, config.secret.as_ref()),
             token,
         })
-    }
-
-    /// Refuses nodes below this format level from now on. They could not read the first layout, and would be members
-    /// that never start.
-    pub fn require_level(&self, level_min: u16) {
-        self.registrar.level_min.store(level_min, Ordering::Relaxed);
-    }
-
-    /// Returns a test of whether all nodes that have registered are known to have this format level.
-    pub fn all_have_level(&self, level: u16) -> impl Fn() -> bool + use<> {
-        let registrar = self.registrar.clone();
-        move || registrar.lowest_level.load(Ordering::Relaxed) >= level.into()
     }
 
     /// The token that the operator gives to the other nodes.

@@ -17,11 +17,9 @@ use crate::tls::authority::fingerprint;
 use async_trait::async_trait;
 use holdfast_core::layout::COPIES_BESIDE_WITNESS;
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::wire::PEER_LEVEL_MIN;
 use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -38,10 +36,6 @@ pub struct Registrar {
     secret: Option<SharedSecret>,
     state: Mutex<FoundingState>,
     progress: watch::Sender<FoundingProgress>,
-    /// The lowest format level that a node may register with.
-    pub(super) level_min: AtomicU16,
-    /// A format level that all registered nodes are known to understand.
-    pub lowest_level: AtomicU32,
 }
 
 impl std::fmt::Debug for Registrar {
@@ -64,14 +58,6 @@ impl Admitter for Registrar {
             secret: self.secret.clone(),
             admits_by_secret: true,
         })
-    }
-
-    fn level_min(&self) -> u16 {
-        self.level_min.load(Ordering::Relaxed)
-    }
-
-    fn note_level(&self, level: u32) {
-        self.lowest_level.fetch_min(level, Ordering::Relaxed);
     }
 
     async fn register(&self, applicant: &Applicant) -> Result<(NodeId, JoinMessage), ChallengeFailure> {
@@ -102,15 +88,11 @@ impl Admitter for Registrar {
 impl Registrar {
     pub fn new(data: PathBuf, state: FoundingState, secret: Option<&SharedSecret>) -> Arc<Self> {
         let (progress, _) = watch::channel(FoundingProgress::of(&state));
-        // Nodes that registered before a restart count as format level 1, because their levels are not stored.
-        let lowest_level = if state.registrations.len() > 1 { 1 } else { u32::MAX };
         Arc::new(Self {
-            lowest_level: AtomicU32::new(lowest_level),
             data,
             secret: secret.cloned(),
             state: Mutex::new(state),
             progress,
-            level_min: AtomicU16::new(PEER_LEVEL_MIN),
         })
     }
 

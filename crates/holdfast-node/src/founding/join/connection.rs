@@ -137,14 +137,7 @@ pub async fn register(joining: &JoinRequest, at: SeedAddress) -> Result<Register
         description: joining.description.clone(),
     };
     send(&mut writer, &register).await?;
-    let mut answer = match receive(&mut reader, ANSWER_BYTES_MAX).await {
-        // An earlier release cannot read the description of a witness, and closes the connection without a reason.
-        Err(error) if joining.description.is_witness => {
-            let why = format!("{error}; if that node runs a release before 0.5.0, upgrade it, as it knows no witness");
-            return Err(RegisterError::Retry(why));
-        }
-        answer => answer?,
-    };
+    let mut answer = receive(&mut reader, ANSWER_BYTES_MAX).await?;
     if matches!(answer, JoinMessage::AskLevel) {
         send(&mut writer, &JoinMessage::Level(FORMAT_LEVEL.into())).await?;
         answer = receive(&mut reader, ANSWER_BYTES_MAX).await?;

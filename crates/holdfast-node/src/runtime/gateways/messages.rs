@@ -9,10 +9,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use holdfast_core::node::Input;
-use holdfast_core::registry::{IDENTITY_TOMBSTONE, ROLE_PREFIX, RegistryEntry, system_settings};
+use holdfast_core::registry::{RegistryEntry, system_settings};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::effect::Effect;
 use holdfast_core::wire::format::message::decode;
 use holdfast_core::wire::format::rows::encode_entry_with;
@@ -20,7 +19,6 @@ use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::request::{
     Answer, ClientRequest, Put, PutValue, ReadFault, Request, StateChange, WriteError, WriteFault,
 };
-use holdfast_s3::encoding::json::has_member;
 use tracing::warn;
 
 use crate::clock::unix_s;
@@ -59,7 +57,7 @@ impl Inner {
             Message::Forward { request, .. } if registry_filter::concerns_registry(&request.what) => {
                 // The gateway will cache what it reads, so it is noted as a holder to notify of changes (rule B4).
                 self.leases.holders.lock().add(gateway, Instant::now());
-                self.spawn_for_gateway(|node| node.serve_registry(*hello, envelope));
+                self.spawn_for_gateway(|node| node.serve_registry(gateway, envelope));
             }
             // A gateway may forward client requests, answer a home that asks whether a write is
             // still wanted, and look up nodes. Nothing else.
@@ -109,7 +107,7 @@ impl RunningNode {
         }
     }
 
-    async fn serve_registry(self, hello: Hello, mut envelope: Envelope) {
+    async fn serve_registry(self, gateway: NodeId, mut envelope: Envelope) {
         let Message::Forward { op, request, .. } = &mut envelope.message else {
             return;
         };
@@ -118,43 +116,37 @@ impl RunningNode {
             Answer::WriteFailed(WriteError { state, fault })
         };
         let answer = match &mut request.what {
-            Request::Put(put) => match self.prepare_row(&hello, put).await {
-                Ok(()) => return self.inner.feed(Input::Peer(hello.node, envelope)),
+            Request::Put(put) => match self.prepare_row(put).await {
+                Ok(()) => return self.inner.feed(Input::Peer(gateway, envelope)),
                 Err(fault) => refused(fault),
             },
             Request::Get(get) => {
                 if registry_filter::may_read(&get.key.key) {
-                    self.read_registry(&hello, request.clone()).await
+                    self.read_registry(request.clone()).await
                 } else {
                     Answer::ReadFailed(ReadFault::Damaged)
                 }
             }
-            Request::List(_) => self.read_registry(&hello, request.clone()).await,
+            Request::List(_) => self.read_registry(request.clone()).await,
             other if other.is_read() => Answer::ReadFailed(ReadFault::Damaged),
             _ => refused(WriteFault::Damaged),
         };
         envelope.message = Message::ForwardReply { op: *op, answer };
-        self.inner.reply_to_gateway(hello.node, envelope);
+        self.inner.reply_to_gateway(gateway, envelope);
     }
 
-    async fn read_registry(&self, hello: &Hello, read: ClientRequest) -> Answer {
+    async fn read_registry(&self, read: ClientRequest) -> Answer {
         let Some(answer) = self.client.handle(read.request, read.deadline_ms, read.what).await else {
             return Answer::ReadFailed(ReadFault::Overloaded);
         };
-        registry_filter::without_secrets(answer, knows_users(hello)).unwrap_or(Answer::ReadFailed(ReadFault::Damaged))
+        registry_filter::without_secrets(answer).unwrap_or(Answer::ReadFailed(ReadFault::Damaged))
     }
 
     /// Refuses a registry row that no gateway may write, and replaces an access key's fingerprint by its secret. The
     /// ETag stays, because a hash of the row with the fingerprint distinguishes rows just as well.
-    async fn prepare_row(&self, hello: &Hello, put: &mut Put) -> Result<(), WriteFault> {
+    async fn prepare_row(&self, put: &mut Put) -> Result<(), WriteFault> {
         let mut row = registry_filter::permitted_row(put).ok_or(WriteFault::Damaged)?;
         self.check_locks(&row).await?;
-        if !knows_users(hello) {
-            let drops_limits = self.drops_limits(&row.entry).await;
-            if drops_limits.map_err(|_| WriteFault::Overloaded)? {
-                return Err(WriteFault::NeedsUpgrade);
-            }
-        }
         put.settings = system_settings(self.layout().serving().count());
         if let (RegistryEntry::Key(key), PutValue::Object { body, .. }) = (&mut row.entry, &mut put.value)
             && is_withheld(&key.secret)
@@ -167,42 +159,4 @@ impl RunningNode {
         }
         Ok(())
     }
-
-    /// Whether an older gateway that writes this entry would drop a key's identity, or the named policies of a role.
-    /// It may still delete the role.
-    async fn drops_limits(&self, entry: &RegistryEntry) -> Result<bool, ReadFault> {
-        match entry {
-            RegistryEntry::Key(key) => self.client.needs_identity(key).await,
-            RegistryEntry::Setting(role)
-                if role.name.starts_with(ROLE_PREFIX) && role.value.as_deref() != Some(IDENTITY_TOMBSTONE) =>
-            {
-                let stored = self.client.confirmed_setting(&role.name).await?;
-                // A role that cannot be parsed counts as having named policies.
-                Ok(stored.is_some_and(|role| has_member(&role, "policies").unwrap_or(true)))
-            }
-            RegistryEntry::Setting(_) | RegistryEntry::Bucket(_) => Ok(false),
-        }
-    }
-}
-
-/// Replaces the one fault that a gateway of release 0.3.0 cannot decode. Its client would otherwise wait until the deadline.
-pub(in crate::runtime) fn adapt_reply(message: &mut Message, is_for_0_3: impl FnOnce() -> bool) {
-    if let Message::ForwardReply {
-        answer: Answer::WriteFailed(WriteError { fault, .. }),
-        ..
-    } = message
-        && let WriteFault::ReadOnly { needed, reached, down } = fault
-        && is_for_0_3()
-    {
-        *fault = WriteFault::Unavailable {
-            needed: *needed,
-            reached: *reached,
-            down: std::mem::take(down),
-        };
-    }
-}
-
-/// Whether a gateway's release checks an access key against its user's registry entry (rule I7).
-const fn knows_users(gateway: &Hello) -> bool {
-    gateway.format_levels.1 >= LEVEL_OF_0_4
 }

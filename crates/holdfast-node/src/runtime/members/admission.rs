@@ -13,7 +13,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, MEMBERS_MAX, Member};
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::wire::{FORMAT_LEVEL, PEER_LEVEL_MIN};
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
@@ -127,25 +126,11 @@ impl RunningNode {
             LayoutRefusal::TooLarge => {
                 ChallengeFailure::Refused("its name is too long; choose a shorter --name".into())
             }
-            LayoutRefusal::NeedsUpgrade(node) => {
-                let seen = self.members().into_iter().find(|seen| seen.node == node);
-                let level = seen.and_then(|seen| seen.facts).map(|facts| facts.format_level);
-                ChallengeFailure::Later(awaited_level(&name_of(&self.layout(), node), level))
-            }
             LayoutRefusal::NoMajority => ChallengeFailure::later("no majority of the members is up; start them"),
             _ => ChallengeFailure::later("another change of the members came first"),
         })?;
         info!(node = %id, name, "a node has joined as a spare");
         Ok(())
-    }
-}
-
-/// The message for a join that waits for a member's format level. `level` is `None` until that member has gossiped.
-fn awaited_level(name: &str, level: Option<u16>) -> String {
-    if level.is_some_and(|level| level < FORMAT_LEVEL) {
-        format!("member {name} runs an earlier release; upgrade it")
-    } else {
-        format!("member {name} has not reported its release yet; if it is not starting, start it or remove it")
     }
 }
 
@@ -251,12 +236,6 @@ impl Admitter for AdmittingMember {
         })
     }
 
-    fn level_min(&self) -> u16 {
-        self.node
-            .upgrade()
-            .map_or(PEER_LEVEL_MIN, |inner| inner.layout().format_level())
-    }
-
     async fn register(&self, applicant: &Applicant) -> Result<(NodeId, JoinMessage), ChallengeFailure> {
         let (node, new) = (self.node()?, applicant.description.clone());
         // A founding member keeps its registered id, because an earlier release drew those ids at random.
@@ -338,14 +317,6 @@ impl Admitter for AdmittingMember {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Regression: a joining witness was told to upgrade a new server, whose format level gossip had not reported yet.
-    #[test]
-    fn only_a_member_that_has_reported_an_earlier_release_must_be_upgraded() {
-        let asks_for_upgrade = |level| awaited_level("b", level).contains("upgrade");
-        let levels = [None, Some(FORMAT_LEVEL), Some(FORMAT_LEVEL - 1)];
-        assert_eq!(levels.map(asks_for_upgrade), [false, false, true]);
-    }
 
     #[test]
     fn a_token_ends_after_a_day() {

@@ -45,11 +45,4 @@ impl RunningNode {
     pub fn has_used_versions(&self) -> bool {
         self.inner.engine.format() >= holdfast_store::StoreFormat::Versions
     }
-
-    /// Whether a gateway of a lower format level is connected to this node.
-    #[must_use]
-    pub fn has_gateway_below(&self, level: u16) -> bool {
-        let peers = self.inner.peers.get();
-        peers.is_some_and(|peers| peers.has_gateway_below(level))
-    }
 }

@@ -234,6 +234,12 @@ impl RunningNode {
         self.inner.lock_core().node.trust()
     }
 
+    /// The running members whose release is too old to connect. This node refuses requests beside them (rule L8).
+    #[must_use]
+    pub fn older_members(&self) -> Vec<NodeId> {
+        self.inner.lock_core().node.older_members().to_vec()
+    }
+
     /// The half of a single machine that serves reads, if the other half is down (rule T5).
     #[must_use]
     pub fn half(&self) -> Option<Half> {

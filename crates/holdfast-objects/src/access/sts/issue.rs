@@ -23,7 +23,6 @@ use super::roles::{self, StoredRole};
 use super::token::{KeyOrigin, SessionToken, TokenDetails};
 use crate::access::identity::{KeyDetails, NamedPolicy, named_policy};
 use crate::access::keys::live_key;
-use crate::access::policy_review::require_readable;
 use crate::access::{Authenticator, Caller, RequestSource};
 use crate::backend::Backend;
 use crate::backend::oidc::new_stamp;
@@ -96,7 +95,7 @@ impl WantedKey<'_> {
             dialects.push(backend.default_dialect);
         }
         let text = session_policy(text, &dialects)?;
-        require_readable(backend, &AccessPolicy::stored(&text, PolicyHolder::AccessKey)?)?;
+        AccessPolicy::stored(&text, PolicyHolder::AccessKey)?;
         Ok(Some(text))
     }
 

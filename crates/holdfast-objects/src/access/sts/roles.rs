@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_core::registry::{IDENTITY_TOMBSTONE, ROLE_PREFIX, SETTING_BYTES_MAX};
+use holdfast_core::registry::{IDENTITY_TOMBSTONE, SETTING_BYTES_MAX};
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::ClusterClient;
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use crate::backend::oidc::{new_stamp, parse_setting};
 use crate::error::{RequestError, RequestResult};
 use crate::server::Operator;
 
-pub(crate) const PREFIX: &str = ROLE_PREFIX;
+pub(crate) const PREFIX: &str = "role/";
 /// The tombstone of a deleted role. Without it, `issue.rs` could take the role's ARN for an invented one, and grant
 /// the parent key's own rights.
 const DELETED: &str = IDENTITY_TOMBSTONE;
@@ -128,28 +128,4 @@ pub async fn delete(backend: &Backend, _: Operator, name: &str) -> RequestResult
         .change_setting(&[PREFIX, name].concat(), |stored| stored.map(|_| DELETED.into()))
         .await?;
     Ok(left.is_some())
-}
-
-#[cfg(test)]
-mod tests {
-    use holdfast_s3::encoding::json::has_member;
-
-    use super::*;
-
-    /// Nodes do not know this type, so they rely on the name of the field and on the tombstone.
-    #[test]
-    fn a_node_can_tell_a_role_with_named_policies() {
-        let mut role = StoredRole {
-            policy: r#"{"policies":[]}"#.to_owned(),
-            policies: BTreeMap::new(),
-            trusted: [(r#"group:corp:a"policies"#.to_owned(), "1".to_owned())].into(),
-            trusted_lives: BTreeMap::new(),
-            duration_s_max: 900,
-            until_s: None,
-        };
-        assert_eq!(has_member(&json!(role).to_string(), "policies"), Some(false));
-        role.policies.insert("readonly".to_owned(), 0);
-        assert_eq!(has_member(&json!(role).to_string(), "policies"), Some(true));
-        assert_eq!(json!(None::<StoredRole>).to_string(), IDENTITY_TOMBSTONE);
-    }
 }

@@ -7,7 +7,6 @@
 
 use futures_util::future::try_join_all;
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_key_id};
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_node::cluster::is_secret_of;
 use parking_lot::Mutex;
 
@@ -44,9 +43,6 @@ pub(in crate::admin) async fn insert(
     let taken = || AdminError::Exists(Kind::Key, id.to_owned());
     check_texts(&key, None)?;
     let is_plain = is_key_id(id) && !key.needs_versions_level() && key.identity.is_none();
-    if key.identity.is_some() {
-        backend.require_level(LEVEL_OF_0_4)?;
-    }
     if client.root_key().await?.id == id {
         return Err(taken());
     }
@@ -63,8 +59,7 @@ pub(in crate::admin) async fn insert(
         && is_same_life(&stored, &key)
         && is_secret_of(&stored, &key.secret);
     if !is_own_write {
-        let may_reuse = deleted_id == DeletedId::Reuse && backend.require_level(LEVEL_OF_0_4).is_ok();
-        if !may_reuse || is_alive(client, &stored).await? {
+        if deleted_id != DeletedId::Reuse || is_alive(client, &stored).await? {
             return Err(taken());
         }
         stored = replace_dead(backend, &stored, key.clone()).await?;
@@ -118,7 +113,7 @@ pub(super) async fn align_keys(backend: &Backend, user: &str) -> AdminResult<boo
 }
 
 /// Deletes an access key whose user was deleted. If its user has a registry row, rewrites the key so that older
-/// gateways, which ignore users' policies, refuse it (rule I7). Returns `None` if the key is gone.
+/// releases, which ignore users' policies, refuse it (rule I7). Returns `None` if the key is gone.
 async fn align(backend: &Backend, key: &AccessKey, row: &Row<StoredUser>) -> AdminResult<Option<AccessKey>> {
     let add_identity = |key: &mut AccessKey| -> AdminResult<()> {
         key.identity.get_or_insert_default();
@@ -159,9 +154,6 @@ pub(in crate::admin) async fn edit(
         edit(&mut key)?;
         check_texts(&key, Some(old))?;
         require_same_past(&key, old)?;
-        if key.identity.is_some() && old.identity.is_none() {
-            backend.require_level(LEVEL_OF_0_4)?;
-        }
         Ok(key)
     };
     let outcome = Mutex::new(Err::<AccessKey, _>(missing()));

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::limits::POLICY_BYTES_MAX;
 use holdfast_s3::policy::built_in::{BUILT_IN, FULL_ACCESS, READ_ACCESS, built_in};
-use holdfast_s3::policy::dialect::{Dialect, Translation, tests_versions_or_locks, translate};
+use holdfast_s3::policy::dialect::{Dialect, Translation, translate};
 
 use super::edits::check_labels;
 use super::error::{AdminError, AdminResult, Kind};
@@ -50,10 +49,6 @@ impl Identities<'_> {
     ) -> AdminResult<StoredPolicy> {
         require_changeable(name)?;
         let translation = check_text(text, dialect)?;
-        // Require upgraded members, because one that cannot translate this policy would refuse all its holders.
-        if dialect == Dialect::Minio && tests_versions_or_locks(text) {
-            self.backend.require_level(LEVEL_OF_0_5)?;
-        }
         labels.as_ref().map_or(Ok(()), check_labels)?;
         match self.policy(name).await {
             Err(AdminError::NoSuch(..)) => rows::require_room::<StoredPolicy>(self.backend, name).await?,

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_core::registry::SETTING_BYTES_MAX;
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_node::random::random_u64;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::limits::{GROUPS_MAX, POLICIES_MAX, USERS_MAX};
@@ -102,7 +101,6 @@ pub(super) async fn deleted(backend: &Backend, prefix: &str) -> AdminResult<BTre
 /// Refuses a new user, group or policy if its name is malformed, or if the cluster has the maximum number.
 pub(super) async fn require_room<T: Stored>(backend: &Backend, name: &str) -> AdminResult<()> {
     (T::CHECK_NAME)(name).map_err(AdminError::invalid)?;
-    backend.require_level(LEVEL_OF_0_4)?;
     let is_live = |text: &str| text != TOMBSTONE;
     if backend.client.count_settings(T::PREFIX, &is_live).await? >= T::COUNT_MAX {
         let (kind, count_max) = (T::KIND, T::COUNT_MAX);
@@ -150,7 +148,6 @@ async fn change_text(
     setting: &str,
     edit: &(dyn Fn(Option<&Arc<str>>) -> AdminResult<Text> + Sync),
 ) -> AdminResult<Changed<Text>> {
-    backend.require_level(LEVEL_OF_0_4)?;
     // The initial error is a placeholder that is never returned: `change_setting` calls `attempt` before it succeeds.
     let outcome = Mutex::new(Err::<Changed<Text>, _>(AdminError::Invalid(String::new())));
     let attempt = |stored: Option<&Arc<str>>| -> Text {

@@ -6,7 +6,6 @@
 //! **Weak**: a write that is under way while the setting is turned on can still create such a key. REST can delete it.
 
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_s3::configuration::compatibility::{BucketCompatibility, COMPATIBILITY};
 use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState};
 use tracing::info;
@@ -65,8 +64,6 @@ impl Backend {
         if !self.drops_leading_slashes(own).await? {
             return Ok(());
         }
-        // Require upgraded members, because an older one would store `/a` as a key of its own instead of as `a`.
-        self.require_level(LEVEL_OF_0_4)?;
         if self.has_keys_with_slashes(bucket).await? {
             let message = "The bucket has keys that begin with a slash, and S3 could no longer address them. First \
                            move them, and remove their versions.";

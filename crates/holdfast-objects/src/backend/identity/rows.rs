@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-pub(crate) const USER_PREFIX: &str = holdfast_core::registry::USER_PREFIX;
+pub(crate) const USER_PREFIX: &str = "user/";
 pub(crate) const GROUP_PREFIX: &str = "group/";
 pub(crate) const POLICY_PREFIX: &str = "policy/";
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_core::registry::SETTING_BYTES_MAX;
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::ClusterClient;
 use serde::{Deserialize, Serialize};
@@ -79,10 +78,6 @@ pub async fn all(client: &ClusterClient) -> Result<ProvidersByName, ReadFault> {
 
 /// Creates, replaces or deletes a provider.
 pub async fn set(backend: &Backend, _: Operator, name: &str, config: Option<&ProviderConfig>) -> RequestResult<()> {
-    // Require upgraded members, because an older one refuses all providers if one has `groups_name_policies`.
-    if config.is_some_and(|config| config.groups_name_policies) {
-        backend.require_level(LEVEL_OF_0_4)?;
-    }
     if config.is_none() {
         mark_deleted(&backend.client, name).await?;
     }

@@ -108,7 +108,7 @@ impl EncryptionKeys {
                 None if member.up => "does not answer",
                 None if replacement.skips_down => return None,
                 None => "is down",
-                Some(None) => "has no --master-key-vault, or runs an older release",
+                Some(None) => "has no --master-key-vault",
                 Some(Some(vault)) if staged.is_some() && vault.staged.as_deref() != staged => {
                     "cannot unwrap it through Vault"
                 }

@@ -246,18 +246,6 @@ impl SavedAccess {
         wrong.map_or(Ok(()), |name| Err(format!("no cluster can have stored {name:?} so")))
     }
 
-    /// Whether the document has anything that members below format level 7 would refuse or ignore (rule I7).
-    pub(super) fn needs_identity_level(&self) -> bool {
-        !self.identities.is_empty()
-            || self
-                .keys
-                .values()
-                .flatten()
-                .any(|key| key.restored("", None).identity.is_some())
-            || self.roles.values().flatten().any(|role| !role.policies.is_empty())
-            || self.providers.values().flatten().any(|it| it.groups_name_policies)
-    }
-
     /// Refuses a policy that this release cannot parse, because every request of its holder would fail.
     pub(super) fn check_policies(&self) -> RequestResult<()> {
         let of_keys = self.keys.values().flatten();

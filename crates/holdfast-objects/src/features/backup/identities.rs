@@ -9,7 +9,7 @@ use holdfast_core::types::bucket::AccessKey;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_s3::model::names::{check_group_name, check_policy_name, check_user_name};
 use holdfast_s3::policy::built_in::{BUILT_IN, FULL_ACCESS, READ_ACCESS, built_in};
-use holdfast_s3::policy::dialect::{Dialect, tests_versions_or_locks, translate_stored};
+use holdfast_s3::policy::dialect::{Dialect, translate_stored};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -191,12 +191,6 @@ impl SavedIdentities {
             translate_stored(text, Dialect::Aws).map_err(|error| invalid_document(error.message))?;
         }
         Ok(())
-    }
-
-    /// Whether a policy has one of MinIO's conditions that release 0.4.0 cannot translate.
-    pub(super) fn tests_versions_or_locks(&self) -> bool {
-        let mut policies = self.policies.values().flatten();
-        policies.any(|policy| matches!(policy.dialect(), Ok(Dialect::Minio)) && tests_versions_or_locks(&policy.text))
     }
 }
 

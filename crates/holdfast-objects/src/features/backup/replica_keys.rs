@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_node::random::random_u64;
 use holdfast_s3::policy::past_view::PastView;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
@@ -49,9 +48,6 @@ impl AccessKeyCopy {
 
     pub(super) async fn store(&self, backend: &Backend) -> RequestResult<()> {
         let id = &self.new.id;
-        if self.new.identity.is_some() {
-            backend.require_level(LEVEL_OF_0_4)?;
-        }
         if let Some(makers) = &self.makers {
             key_makers::store(&backend.client, id, makers).await?;
         }

@@ -159,12 +159,6 @@ fn require_replica_of(site: &ReplicationSite, origin_id: &str) -> RequestResult<
             "has received nothing from this origin",
             "check the address, and run `holdfast replication sync` first",
         )
-    } else if !site.can_demote {
-        // Requires upgraded servers, because older ones would apply the copied limits to the origin's writes.
-        (
-            "is in a cluster with servers of an older release",
-            "upgrade all nodes and gateways first",
-        )
     } else {
         return Ok(());
     };

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::registry::{IDENTITY_TOMBSTONE, bucket_setting_name};
 use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState};
-use holdfast_core::wire::{LEVEL_OF_0_4, LEVEL_OF_0_5};
 use holdfast_node::cluster::NAMED_KEYS;
 use holdfast_node::cluster::remotes::REMOTE_ADDRESSES;
 use serde_json::{Value, json};
@@ -68,15 +67,6 @@ pub async fn restore(
         translate(&mut saved, &identity, &mut outcome.warnings);
         distrust_other_providers(backend, &mut saved, &mut outcome.warnings).await?;
         saved.check_policies()?;
-        if saved.needs_identity_level() {
-            backend.require_level(LEVEL_OF_0_4)?;
-        }
-        for webhook in saved.webhooks.values() {
-            webhook.restored().require_support(backend)?;
-        }
-        if saved.identities.tests_versions_or_locks() {
-            backend.require_level(LEVEL_OF_0_5)?;
-        }
     }
     let mut restore = AccessRestore {
         backend,

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRule, NotificationRules, unsupported_event};
 use holdfast_s3::error::ErrorCode::InvalidArgument;
@@ -37,10 +36,6 @@ pub async fn prepare_event_rules(
     let stored = stored.as_ref().map_or(&[][..], |rules| &rules.0);
     for rule in &new.0 {
         let webhook = receiver_of(backend, rule).await?;
-        if rule.former_receiver().is_some_and(|former| former != webhook) {
-            // An older server would misread the ARN, and queue no event.
-            backend.require_level_of_gateways_too(LEVEL_OF_0_5)?;
-        }
         let may_come = !checks_destinations && is_name(webhook);
         if !may_come && !webhooks::exists(&backend.client, webhook).await? {
             let message = format!("There is no webhook {webhook:.64}. An operator adds it by `holdfast webhook set`.");

@@ -8,14 +8,12 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use holdfast_core::registry::SETTING_BYTES_MAX;
-use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::sts::is_name;
 use serde::{Deserialize, Serialize};
 
-use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
@@ -56,14 +54,6 @@ impl Webhook {
     /// The part of the URL that holds no secret.
     pub fn origin(&self) -> String {
         WebhookSender::origin(&self.url)
-    }
-
-    /// Refuses a broker while a member could not deliver to it. Such a member would keep its events waiting.
-    pub fn require_support(&self, backend: &Backend) -> BackendResult<()> {
-        if WebhookSender::is_broker(&self.url) {
-            backend.require_level(LEVEL_OF_0_5)?;
-        }
-        Ok(())
     }
 
     pub fn backlog_max(&self) -> u64 {

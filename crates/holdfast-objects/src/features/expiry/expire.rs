@@ -15,7 +15,6 @@ use holdfast_core::types::place::shard_of;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::types::version::VersionRank;
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::request::{GetOutcome, WantedBodies};
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::lifecycle::{AgingObject, Expiration, LifecycleRules, Noncurrent};
@@ -284,10 +283,7 @@ async fn write_expiry(
         let why = "The cluster answers too slowly: the object may have changed since it was checked.";
         return Err(ServiceUnavailable.because(why).into());
     }
-    if evidence.depends_on_tags
-        && !object.backend.server.view().has_member_below(LEVEL_OF_0_4)
-        && !object.backend.client.is_planted(Planted::ExpiryIgnoresRetag)
-    {
+    if evidence.depends_on_tags && !object.backend.client.is_planted(Planted::ExpiryIgnoresRetag) {
         write = write.map(|write| write.unless_amended_since(evidence.read));
     }
     object.unjudged().destroy(write).await

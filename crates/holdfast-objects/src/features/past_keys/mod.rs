@@ -16,7 +16,6 @@ pub(super) mod reads;
 pub use expiry::PAST_KEY_EXPIRING;
 
 use holdfast_core::types::bucket::AccessKey;
-use holdfast_core::wire::LEVEL_OF_0_5;
 use holdfast_s3::encoding::time::iso_date;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
@@ -31,8 +30,6 @@ const SETTLING_TIMES_PER_DAY: u64 = 24 * 12;
 /// Validates a new key's `PastView`, if any, against the bucket and the creator's rights, and sets the key's expiry.
 pub async fn admit(backend: &Backend, creator: &Caller, key: &mut AccessKey) -> RequestResult<()> {
     let Some(view) = view_of(key) else { return Ok(()) };
-    // An older gateway refuses the key's requests, but would let an operator remove its view like any boundary.
-    backend.require_level_of_gateways_too(LEVEL_OF_0_5)?;
     let any_key = format!("{}*", view.prefix);
     let open = |wanted| open_bucket_for_operator(backend, creator, &view.bucket, wanted);
     open(WantedAction::on_object("GetObjectVersion", &any_key)).await?;

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use futures_core::future::BoxFuture;
 use holdfast_core::registry::SETTING_BYTES_MAX;
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS};
 use holdfast_remote::{
@@ -206,15 +205,6 @@ pub async fn set(backend: &Backend, _: Operator, name: &str, remote: Remote) -> 
     backend.require_node("keys of remotes")?;
     check_name(name)?;
     let remote = storable(remote).map_err(|problem| RequestError::bad_request(problem.what, problem.advice))?;
-    let has_options = remote.session_token.is_some() || remote.address.options != RemoteOptions::default();
-    if has_options && backend.server.view().has_member_below(LEVEL_OF_0_4) {
-        return Err(RequestError::refused(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "needs_upgrade",
-            "the options and the session token of a remote need release 0.4.0 on every node",
-            "upgrade every node and gateway, then repeat this",
-        ));
-    }
     for (prefix, value) in [
         (REMOTE_SECRETS, remote.encode()),
         (REMOTE_ADDRESSES, remote.address.encode()),

@@ -11,7 +11,6 @@ use holdfast_core::replication::ChainRanking;
 use holdfast_core::types::bucket::{Bucket, BucketState, Versioning};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::types::import::ImportState;
-use holdfast_core::wire::LEVEL_OF_0_4;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::CreateBucket;
@@ -207,8 +206,6 @@ pub struct ReplicationSite {
     pub bucket: Arc<Bucket>,
     pub origin: Option<OriginBinding>,
     pub now_ms: u64,
-    /// Whether all servers support demotion. An older release would rank received versions below those of clients.
-    pub can_demote: bool,
 }
 
 pub async fn site(backend: &Backend, _: Operator, name: &str) -> RequestResult<ReplicationSite> {
@@ -218,7 +215,6 @@ pub async fn site(backend: &Backend, _: Operator, name: &str) -> RequestResult<R
     Ok(ReplicationSite {
         origin: OriginBinding::read(backend, bucket.settings.id).await?,
         now_ms: backend.agreed_ms(),
-        can_demote: !backend.has_member_or_gateway_below(LEVEL_OF_0_4),
         bucket,
     })
 }
@@ -236,15 +232,8 @@ pub async fn demote(
         bucket,
         mut origin,
         now_ms,
-        can_demote,
     } = site(backend, operator, name).await?;
     let refusal = |why: &str, advice| RequestError::conflict("not_demoted", format!("the bucket {name} {why}"), advice);
-    if !can_demote {
-        return Err(refusal(
-            "is in a cluster with servers of an older release",
-            "upgrade all nodes and gateways first",
-        ));
-    }
     if !bucket.settings.has_source() {
         HiddenBucket::Imports.create(&backend.client).await?;
         let new = OriginBinding {

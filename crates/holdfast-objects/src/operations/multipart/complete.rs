@@ -88,7 +88,7 @@ impl ObjectRef<'_> {
         if tags != Attributes::new(&upload.headers).get() {
             return Err(OperationError::PreconditionFailed);
         }
-        self.guard_copied_tags(&found, condition);
+        Self::guard_copied_tags(&found, condition);
         Ok(())
     }
 

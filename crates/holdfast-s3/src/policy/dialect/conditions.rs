@@ -49,7 +49,6 @@ const SHARED_KEYS: &[(&str, &str, &[&str])] = &[
 const VERSION_ID: &str = "s3:versionid";
 const LOCK_MODE: &str = "s3:object-lock-mode";
 const LOCK_DAYS: &str = "s3:object-lock-remaining-retention-days";
-pub(super) const VERSION_AND_LOCK_KEYS: [&str; 3] = [VERSION_ID, LOCK_MODE, LOCK_DAYS];
 /// The condition keys that have the empty value in MinIO where they are missing in Holdfast.
 const NEVER_MISSING: [&str; 4] = ["aws:Referer", "aws:UserAgent", VERSION_ID, LOCK_MODE];
 

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use self::conditions::{Subject, VERSION_AND_LOCK_KEYS};
+use self::conditions::Subject;
 use self::document::{Document, admin_rights};
 use self::identity::{JoinedPolicy, differences};
 use self::statement::policy_text;
@@ -143,14 +143,6 @@ pub(crate) fn translate_denials(text: &str) -> Vec<Value> {
         }
     }
     joined.statements().collect()
-}
-
-/// Whether a policy in MinIO's dialect has a condition on a version or a lock, which release 0.4.0 cannot translate.
-pub fn tests_versions_or_locks(text: &str) -> bool {
-    let statements = Document::parse(text).unwrap_or_default().statements;
-    let operators = statements.iter().filter_map(|it| it["Condition"].as_object()).flatten();
-    let mut keys = operators.filter_map(|(_, keys)| keys.as_object()).flatten();
-    keys.any(|(key, _)| VERSION_AND_LOCK_KEYS.iter().any(|it| it.eq_ignore_ascii_case(key)))
 }
 
 /// Translates the policy of a MinIO service account into an access key's policy in AWS's dialect.
