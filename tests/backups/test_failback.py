@@ -2,7 +2,7 @@
 
 import json
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from itertools import count
 
 import pytest
@@ -61,13 +61,18 @@ class Sites:
         assert not assert_equal(self.first, self.second, "photos")["problems"]
 
 
-@pytest.fixture
-def sites(site, new_site):
-    second = new_site()
+@contextmanager
+def linked(first, second):
     rest = second.store()
     rest.url = second.cluster.rest_endpoints[0]
     with proxying(second.store()) as out, proxying(rest) as back:
-        yield Sites(site, second, out, back)
+        yield Sites(first, second, out, back)
+
+
+@pytest.fixture
+def sites(site, new_site):
+    with linked(site, new_site()) as both:
+        yield both
 
 
 def test_only_the_differences_travel_and_no_unsent_write_is_lost(sites):

@@ -15,7 +15,6 @@ from botocore.exceptions import ClientError
 from fixtures import contents
 from fixtures.cluster import until
 from fixtures.contents import put, put_many, set_versioning
-from fixtures.site import Site
 from identity.rest_calls import client_of, credentials_of, new_user, policy, refusal, send, set_policy, status_at, temporary_key
 from past import BUCKET, DAY_S, SHORT_DAYS, environment_of, key_at, moment, request_at, versioned_bucket
 from test_replica_settings import address
@@ -514,17 +513,3 @@ def test_a_suspension_ends_a_key_with_a_large_view_only_if_that_was_overwritten(
     set_versioning(s3, BUCKET, "Enabled")
     until(lambda: expiry_s(site, overwritten))
     assert body(client_of(site, intact), "many/kept") == b"good"
-
-
-@soak
-@one_node
-def test_a_gateway_of_release_0_4_refuses_the_key(site, binary_0_4):
-    request = request_at(wrecked(site))
-    key = site.rest("POST", "/v1/keys", request)
-    plain, temporary = site.rest("POST", "/v1/keys", {}), temporary_key(site.cluster.s3_endpoints[0], key)
-    with Site(binary_0_4, site.cluster, site.work).gateway() as endpoint:
-        for method, path in [("GET", "/"), ("GET", f"/{BUCKET}"), ("GET", f"/{BUCKET}/changed"), ("PUT", f"/{BUCKET}/kept")]:
-            assert status_at(endpoint, plain, method, path) == 200
-            assert min(status_at(endpoint, one, method, path) for one in (key, temporary)) >= 400, path
-        refused = send(site, None, "POST", "keys", request)
-        assert refused.status_code == 503 and "upgrade" in refused.text

@@ -1,15 +1,16 @@
 """An origin whose replica has taken over, and a replica that was built anew (rules J3, M12, M14)."""
 
+import json
 import re
 
 import pytest
 from fixtures import contents
-from fixtures.cluster import until
+from fixtures.cluster import running, until
 from fixtures.comparison import inventory, read
 from fixtures.contents import put, put_many, tag_set
 from fixtures.faulty_proxy import Request, error
 from fixtures.site import Site, wait_for_status
-from test_failback import PHOTOS, Sites, sites  # noqa: F401
+from test_failback import PHOTOS, Sites, linked, sites  # noqa: F401
 from test_replication import PARTLY, assert_equal, is_sent, keys_of, replicate, versioned_bucket, wait_for
 
 soak, one_node = pytest.mark.soak, pytest.mark.cluster(nodes=1)
@@ -195,23 +196,32 @@ def test_the_operator_decides_about_a_marker_that_may_not_have_arrived(sites, mi
 
 
 @soak
-@pytest.mark.cluster(nodes=1, settings=["unsafe_lifecycle_day_s=10", "message_life_ms=1000"])
-def test_the_move_of_side_records_overrides_no_tags_of_the_replica(sites, binary_0_4):  # noqa: F811
+def test_the_move_of_side_records_overrides_no_tags_of_the_replica(binary, binary_0_4, work, new_site):
     """The move was queued like a client's change, so a failback reverted what clients had retagged at the replica."""
-    a, b = sites.a, sites.b
     # Only a release up to 0.4.0 writes side records, and only in a bucket that it has created.
-    with Site(binary_0_4, sites.first.cluster, sites.first.work).gateway() as gateway:
-        sites.first.s3(gateway).create_bucket(**PHOTOS)
+    with (
+        running(binary_0_4, work.parent, 1) as cluster,
+        linked(Site(binary_0_4, cluster, work), new_site()) as both,
+    ):
+        a, b, first = both.a, both.b, both.first
+        a.create_bucket(**PHOTOS)
         put(a, "photos", "k")
-        sites.replicate()
-        sites.first.s3(gateway).put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="expire"))
-        sites.promote()
-    b.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="keep"))
-    log = sites.first.cluster.data / "node-0/log"
-    wait_for_status(log.read_text, lambda text: "keeps all tags and ACLs with its objects" in text)
-    assert "Moved" in log.read_text(), "the bucket had no lines to move"
-    assert sites.fail_back()[0] == {}
-    assert [s3.get_object_tagging(**PHOTOS, Key="k")["TagSet"] for s3 in (a, b)] == [tag_set(t="keep")["TagSet"]] * 2
+        both.replicate()
+        a.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="expire"))
+        both.promote()
+        b.put_object_tagging(**PHOTOS, Key="k", Tagging=tag_set(t="keep"))
+
+        first.kill(0)
+        # Only the new program gets short days, so that the old one does not begin the move.
+        state, short = cluster.data / "dev.json", ["unsafe_lifecycle_day_s = 10", "message_life_ms = 1000"]
+        state.write_text(json.dumps(json.loads(state.read_text()) | {"settings": short}))
+        first.binary = binary
+        first.holdfast("dev", "start-node", str(first.dead.pop()), "--data", cluster.data)
+        log = cluster.data / "node-0/log"
+        wait_for_status(log.read_text, lambda text: "keeps all tags and ACLs with its objects" in text)
+        assert "Moved" in log.read_text(), "the bucket had no lines to move"
+        assert both.fail_back()[0] == {}
+        assert [s3.get_object_tagging(**PHOTOS, Key="k")["TagSet"] for s3 in (a, b)] == [tag_set(t="keep")["TagSet"]] * 2
 
 
 @soak

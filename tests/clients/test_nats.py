@@ -12,7 +12,6 @@ import pytest
 from clients.receiver import Receiver
 from fixtures.cluster import until
 from fixtures.nats import SUBJECT, NKey, Relay, operator_mode
-from fixtures.rack import Rack, Shape
 
 pytestmark = pytest.mark.cluster(nodes=1)
 SECRET = "kelp-and-urchins"
@@ -178,7 +177,7 @@ def test_plain_nats_reaches_subscribers_and_an_idle_connection_answers_pings(sit
 def test_each_way_to_sign_in(site, new_broker, work):
     key, stranger = NKey(work, "U"), NKey(work, "U", 1)
     users = f'{{user: ann, password: "{SECRET}/@"}}, {{nkey: {key.public}}}, {{user: mute, password: a, permissions: {{publish: other}}}}'
-    users += ', {user: deaf, password: a, permissions: {subscribe: other}}'
+    users += ", {user: deaf, password: a, permissions: {subscribe: other}}"
     broker = new_broker(f"authorization {{ users: [{users}] }}", {"user": "ann", "pass": f"{SECRET}/@"})
     broker.add_stream()
     path = f"{broker.address}/{SUBJECT}"
@@ -327,35 +326,3 @@ def test_an_arn_of_nats_keeps_its_former_webhook_until_its_own_exists(site, new_
     after = put(site, "after", 1)
     until(broker.keys)
     assert broker.keys() == after and receiver.events() == {("ObjectCreated:Put", before)}
-
-
-@pytest.mark.soak
-def test_nats_waits_for_the_last_member_of_release_0_4(new_machine, work, binary, binary_0_4):
-    def old_machine(host):
-        machine = new_machine(host)
-        machine.binary = binary_0_4
-        return machine
-
-    def upgrade(machine):
-        machine.stop()
-        machine.binary = binary
-        rack.start([machine])
-        rack.wait_until_ready()
-
-    def set_rule():
-        s3.put_bucket_notification_configuration(Bucket="photos", NotificationConfiguration=NATS_RULE, SkipDestinationValidation=True)
-
-    rack = Rack(old_machine, work, Shape(3, 1, "Can lose 1"))
-    rack.wait_until_ready()
-    first, second, last = rack.paths
-    first.s3().create_bucket(Bucket="photos")
-    upgrade(first)
-    upgrade(second)
-    s3, command = first.s3(), ("webhook", "set", "one.nats", "nats://127.0.0.1:1/a")
-    assert "older release" in first.holdfast(*command, check=False).stderr
-    with pytest.raises(s3.exceptions.ClientError) as refused:
-        set_rule()
-    assert refused.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
-    upgrade(last)
-    until(lambda: first.holdfast(*command, check=False).returncode == 0)
-    set_rule()

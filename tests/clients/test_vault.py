@@ -308,7 +308,7 @@ def test_a_backup_is_restored_without_vault(vault, new_site, work):
 
 
 @soak
-def test_the_move_waits_for_the_upgrade(vault, new_machine, binary_0_4, binary, work):
+def test_the_key_of_release_0_4_moves_after_the_upgrade(vault, new_machine, binary_0_4, binary, work):
     machines = [new_machine(host) for host in "abc"]
     (work / "secret").write_text(os.urandom(32).hex())
     flags = ["--cluster-of=3", f"--join={machines[0].node_address}", f"--cluster-secret-file={work / 'secret'}"]
@@ -322,10 +322,10 @@ def test_the_move_waits_for_the_upgrade(vault, new_machine, binary_0_4, binary, 
     for machine in machines:
         machine.stop()
         machine.binary = binary
-        machine.start([work / machine.host], *flags, *as_flags(vault.settings()), members_up=3)
-        if machine is not machines[-1]:
-            assert "older release" in refusal(machine, "secret", "replace", "master-key")
-            assert_served(machines[-1])
+    for machine in machines:
+        machine.launch([work / machine.host], *flags, *as_flags(vault.settings()))
+    for machine in machines:
+        machine.wait_for_members(3)
     machines[-1].wait_for(lambda: machines[-1].holdfast("secret", "replace", "master-key", check=False), lambda done: done.returncode == 0)
     assert_served(machines[0], *(machine.cluster.s3_endpoints[0] for machine in machines))
     assert place(machines[0]) == "wrapped by Vault"

@@ -397,20 +397,3 @@ def test_an_upgrade_binds_stored_service_accounts_and_keeps_version_ids(binary, 
         iam = iam_of(site)
         arn = next(arn for arn in arns if iam.get_policy(PolicyArn=arn)["Policy"]["DefaultVersionId"] == "v1")
         assert iam.get_policy_version(PolicyArn=arn, VersionId="v1")["PolicyVersion"]["IsDefaultVersion"]
-
-
-@pytest.mark.soak
-def test_minios_conditions_on_versions_wait_for_the_last_upgrade(binary, binary_0_4, work):
-    """A node of 0.4.0 cannot translate them, and refused every request of the policy's holders."""
-    guard = text(statement("Deny", "s3:DeleteObject", f"{PHOTOS}/*", Condition={"Null": {"s3:versionid": "false"}}))
-    change = ("PUT", "policies/guard", {"allows": {"policy": guard}, "dialect": "minio"})
-    with running(binary_0_4, work.parent, 2) as cluster:
-        site = Site(binary_0_4, cluster, work)
-        site.binary = binary
-        site.kill(0)
-        site.restart_nodes()
-        set_policy(site, "plain", policy("Allow", "s3:*"), dialect="minio")
-        assert refusal(site, *change)[0] == 503
-        site.kill(1)
-        site.restart_nodes()
-        until(lambda: send(site, None, *change).ok)

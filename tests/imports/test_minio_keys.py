@@ -269,22 +269,21 @@ def test_an_import_that_stopped_before_the_keys_is_completed(minio, cluster, hol
 
 
 @pytest.mark.soak
-def test_an_import_during_an_upgrade_stores_only_what_the_old_member_can_read(minio, binary, binary_0_3, work):
+def test_an_import_during_an_upgrade_stores_only_what_the_old_member_can_read(minio, binary, old_binary, binary_0_3, work):
+    """The command is today's, and the cluster is on its way from 0.3.0 to 0.5.0."""
     add_team(minio, work)
     statements = [statement("Allow", "PutObject", "plain/*"), *POLICIES["get-by-tag"]]
     minio.mc("admin", "policy", "create", "old", "team", write_policy(work, "team", statements))
     with running(binary_0_3, work.parent) as cluster:
         site = Site(binary_0_3, cluster, work)
         site.kill(0)
-        site.binary = binary
+        site.binary = old_binary
         site.restart_nodes()
         site.wait_until_deaths_are_noticed()
+        site.binary = binary
         assert "the policy team loses an Allow with a condition on a tag" in import_keys(minio, site.holdfast, work)
         ann = store_of(cluster, minio).s3("ann", SECRET)
         assert is_allowed(ann.put_object, Bucket="plain", Key="new") and not is_allowed(ann.get_object, Bucket="plain", Key="new")
-        by_hand = statement("Allow", "GetObject", "plain/*", Condition={"StringEquals": {"minio:ExistingObjectTag/kind": "open"}})
-        refused = site.holdfast("key", "create", "tags", "--policy", write_policy(work, "by-hand", [by_hand]), check=False)
-        assert refused.returncode != 0 and "upgrade" in refused.stderr, refused
 
 
 @pytest.mark.soak

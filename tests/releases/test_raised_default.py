@@ -1,6 +1,6 @@
 """An upgrade from release 0.3.0 changes no quorums, and after `cluster erasure auto` all that it wrote survives two lost disks (rule T2).
 
-Clients write through a gateway of that release from the first upgraded host to the end.
+The cluster is upgraded stopped. Clients then write through a gateway while the default rises.
 """
 
 import threading
@@ -78,27 +78,21 @@ def test_an_upgraded_cluster_survives_two_lost_disks_after_auto(new_machine, wor
     rack.wait_until_ready()
     first, operations = rack.first, Operations(rack.first.s3())
     assert operations.served(first.s3()) == ALL
+    for machine in rack.paths:
+        machine.stop()
+        machine.binary = binary
+    rack.start(rack.paths)
+    rack.wait_until_ready()
     with first.gateway(rack.paths[first][0]) as gateway:
         with Writer(first.s3(gateway)).running() as writer:
-            for machine in rack.paths:
-                writer.wait_for_writes()
-                if machine is not first:
-                    assert "upgrade all nodes" in first.holdfast("cluster", "erasure", "auto", "--yes", check=False).stderr
-                machine.stop()
-                machine.binary = binary
-                rack.start([machine])
-                rack.wait_until_ready()
             writer.wait_for_writes()
-            if shape.hosts == 1:
-                # A single machine serves nothing while it restarts.
-                writer.refusals.clear()
             assert quorums(first, PLAIN) == [3, 2, 2]
             first.wait_for(first.status, lambda status: status["tolerance"].startswith("Can lose 1 disk"))
 
             first.holdfast("cluster", "erasure", "auto", "--yes")
             first.wait_for(first.status, lambda status: status["tolerance"].startswith(shape.sentence))
-            first.s3(gateway).create_bucket(Bucket="by-old-gateway")
-            assert quorums(first, PLAIN) == quorums(first, "by-old-gateway") == [5, 3, 3]
+            first.s3(gateway).create_bucket(Bucket="by-gateway")
+            assert quorums(first, PLAIN) == quorums(first, "by-gateway") == [5, 3, 3]
             writer.wait_for_writes()
         assert writer.refusals == []
 

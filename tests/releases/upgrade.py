@@ -1,7 +1,7 @@
 """Upgrades three nodes and a gateway, as docs/operate/upgrade.md says.
 
-`cargo xtask upgrade` runs it. The old program is a release. Commits a958bf4, 4244b1a and 76c31b5 are upgraded node by node
-under load, and must work at every stage. Commits 636796c and a876baf are refused by the new program, and must lose nothing.
+`cargo xtask upgrade` runs it. The old program is a release. Commit a958bf4 is upgraded node by node under load, and must
+work at every stage. Commits 4244b1a, 76c31b5, 636796c and a876baf are refused by the new program, and must lose nothing.
 """
 
 import itertools
@@ -42,6 +42,7 @@ HELD_BODIES: dict[str, bytes] = {}
 MIXED_BODIES: dict[str, bytes] = {}
 # An old node learns of a change some time after the answer.
 LEARNS_S_MAX = 10
+LEVEL_OF_0_2, LEVEL_OF_0_3, LEVEL_OF_0_5 = 3, 6, 8
 ENABLED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 
 
@@ -180,17 +181,25 @@ def versions_work(is_loaded: bool = True) -> None:
     until(lambda: not is_loaded or set(client.ask("GET", listing, key="").expect("200").texts("VersionId")) - {"null"})
 
 
-def old_nodes_are_refused() -> None:
+def old_program_refuses_the_store() -> None:
     nodes.stop(0)
     started = subprocess.run([OLD_BINARY, "dev", "start-node", "0", "--data", nodes.DATA], capture_output=True, text=True, timeout=120)
     nodes.start(0)
     assert started.returncode != 0 and "written by a newer Holdfast" in started.stdout + started.stderr + log(0), started
+
+
+def old_node_cannot_join() -> None:
+    """A release before 0.3.0 ends with the refusal, and a later one logs it and keeps asking."""
     token = harness.run(nodes.BINARY, "cluster", "token", "--json")
     join = [OLD_BINARY, "server", "--data", harness.WORK / "old-node", "--join", SEEDS, "--token", json.loads(token)["token"]]
     for offset, port in enumerate(("s3", "rest", "node")):
         join += [f"--{port}-bind", f"127.0.0.1:{FREE_PORTS + 30 + offset}"]
-    joined = subprocess.run(join, capture_output=True, text=True, timeout=120)
-    assert joined.returncode != 0 and "upgrade this node" in joined.stdout + joined.stderr, joined
+    advice, said = "upgrade this node" if OLD_LEVEL < LEVEL_OF_0_3 else "upgrade it", harness.WORK / "old-node.log"
+    with said.open("wb") as output, subprocess.Popen(join, stdout=output, stderr=output) as joining:
+        try:
+            until(lambda: advice in said.read_text())
+        finally:
+            joining.kill()
     assert len(APIS[1].json("GET", "/v1/cluster")["members"]) == NODES
 
 
@@ -303,7 +312,7 @@ def assert_readable(expected: dict[str, bytes]) -> None:
         assert [key for key, body in expected.items() if reader.read(key) != body] == []
 
 
-def start_without_majority(node: int) -> None:
+def start_unready(node: int) -> None:
     """`dev start-node` would wait until the node is ready, so it is ended once the node answers."""
     with subprocess.Popen([nodes.BINARY, "dev", "start-node", str(node), "--data", nodes.DATA]) as starting:
         try:
@@ -335,21 +344,27 @@ def upgrade_stopped() -> None:
     """The operator first tries a rolling upgrade, and then forgets a node. Both sides take writes meanwhile."""
     written = {"by-old-majority": random_bytes(100 * KIB, 1), "by-new-majority": random_bytes(100 * KIB, 2)}
     nodes.stop(0)
-    start_without_majority(0)
+    start_unready(0)
     with check("a node that was upgraded alone refuses the others, and its status says what to do"):
         status_names_as_too_old("node-1 and node-2 run")
         Client(URLS[1], BUCKET).put(written["by-old-majority"], key="by-old-majority")
         Client(URLS[0], BUCKET).ask("PUT", body=b"refused", key="refused").expect("503")
     nodes.stop(1)
-    nodes.start(1)
-    with check("the upgraded majority works, and the old node and the old gateway take no write"):
+    start_unready(1)
+    with check("the old node and the old gateway take no write, and neither does the upgraded majority if it hears that node"):
         status_names_as_too_old("node-2 runs")
-        Client(URLS[0], BUCKET).put(written["by-new-majority"], key="by-new-majority")
         for url in URLS[NODES - 1 :]:
             Client(url, BUCKET).ask("PUT", body=b"refused", key="refused").expect("503")
-    for node in range(NODES):
+        if OLD_LEVEL >= LEVEL_OF_0_2:
+            health_with("Upgraded nodes refuse")
+            Client(URLS[0], BUCKET).ask("PUT", body=b"refused", key="refused").expect("503")
+            Client(URLS[0], BUCKET).ask("GET", key="kept/0").expect("503")
+    nodes.stop(NODES - 1)
+    with check("the upgraded majority works once the old node has stopped"):
+        until(lambda: Client(URLS[0], BUCKET).ask("PUT", body=written["by-new-majority"], key="by-new-majority").status == 200)
+    for node in range(NODES - 1):
         nodes.stop(node)
-    start_without_majority(0)
+    start_unready(0)
     nodes.start(1)
     with check("the new features work while one member has not started yet"):
         until(lambda: sum(member["up"] for member in nodes.view(0)["members"]) == NODES - 1)
@@ -366,8 +381,11 @@ def upgrade_stopped() -> None:
             conditions_work(index)
     with check("versioning keeps what the old program stored"):
         versions_work(is_loaded=False)
-    with check("the old program neither starts on the store, nor joins the cluster"):
-        old_nodes_are_refused()
+    if OLD_LEVEL < LEVEL_OF_0_3:
+        with check("the old program does not start on the store"):
+            old_program_refuses_the_store()
+    with check("the old program does not join the cluster"):
+        old_node_cannot_join()
 
 
 first = Client(URLS[0], BUCKET)
@@ -378,16 +396,16 @@ for endpoint, (size, content) in itertools.product(range(len(URLS)), OLD_BODIES.
 Client(URLS[0], "coded").ask("PUT", key="").expect("200")
 for name, content in CODED_BODIES.items():
     Client(URLS[0], "coded").put(content, key=name)
-# Release 0.3.0 brought the audit log, together with versions and erasure codes.
-HAD_VERSIONS = APIS[0].ask("GET", "/v1/audit")[0] == 200
-if HAD_VERSIONS:
+OLD_LEVEL = max((member.get("facts") or {}).get("format_level", 1) for member in APIS[0].json("GET", "/v1/cluster")["members"])
+IS_ROLLING = OLD_LEVEL >= LEVEL_OF_0_5
+if IS_ROLLING:
     harness.s3_client().create_bucket(Bucket="held", ObjectLockEnabledForBucket=True)
     harness.s3_client().create_bucket(Bucket="mixed")
     harness.run(nodes.BINARY, "bucket", "set", "mixed", "--erasure", "2+1", "--yes", timeout=300)
 OLD_BINARY = nodes.BINARY
 # Whatever is started from here on runs the new program.
 nodes.BINARY = sys.argv[1]
-if HAD_VERSIONS:
+if IS_ROLLING:
     EARLY_GATEWAY = Gateway(1)
     upgrade_under_load()
     nodes.BINARY = OLD_BINARY

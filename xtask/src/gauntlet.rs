@@ -9,9 +9,9 @@ use std::path::PathBuf;
 
 /// The commit of release 0.5.0.
 const LAST_RELEASE: &str = "a958bf4";
-/// The commit of release 0.4.0, with which tests prove that features of 0.5.0 wait for the last member.
+/// The commit of release 0.4.0, with which tests prove that its members are refused, and that its data open.
 pub const RELEASE_0_4: &str = "4244b1a";
-/// The commit of release 0.3.0, with which tests prove that features of 0.4.0 wait for the last member.
+/// The commit of release 0.3.0, for the same tests.
 pub const RELEASE_0_3: &str = "76c31b5";
 /// Options that are passed on as they are.
 const PASSED_ON: &[&str] = &[

@@ -82,7 +82,7 @@ usage: cargo xtask COMMAND
   explore [--seeds FIRST-LAST | --story LINE] [--shape NAME] [--jobs N] [--shrink] [--binary FILE]
                                             sequences of faults on real processes, and an operator who follows the advice
   arm64                                     builds for arm64, and tests vector code, formats and name resolution, by qemu if need be
-  upgrade [--from FILE] [--binary FILE]     upgrades a cluster of the last release, or of FILE: under load, or stopped if it is before 0.3.0
+  upgrade [--from FILE] [--binary FILE]     upgrades a cluster of the last release, or of FILE: under load, or stopped if it is before 0.5.0
   program [--bench FILE]                    the program that is shipped, in target/program: static, and optimised by a profile
                                             of a training run; needs python3 and llvm-profdata
   image [--minio] [--tag NAME] [--profile NAME | --binary FILE]

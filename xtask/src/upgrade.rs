@@ -1,4 +1,4 @@
-//! `cargo xtask upgrade`: a cluster of release 0.3.0 or later is upgraded node by node, under load. One of an earlier
+//! `cargo xtask upgrade`: a cluster of release 0.5.0 or later is upgraded node by node, under load. One of an earlier
 //! release is refused by the new nodes, and is upgraded stopped.
 
 use crate::build::{self, CHECKED};
