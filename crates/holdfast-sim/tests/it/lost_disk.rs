@@ -189,6 +189,20 @@ fn an_old_copy_of_a_disk_is_condemned_and_none_but_that() {
     drop(disk);
 }
 
+/// The others stored a member's tick bound only once a minute, so a restart made them forget its last writes.
+#[test]
+fn an_old_copy_is_condemned_also_by_members_that_have_restarted() {
+    let (mut cluster, copy) = with_an_old_copy();
+    cluster.isolate(1);
+    for other in [0, 2] {
+        cluster.restart_alone(other);
+    }
+    cluster.join(0, 2);
+    cluster.nodes[1].1 = copy;
+    cluster.restart(1);
+    assert_eq!(Vec::from_iter(cluster.put_aside), [1]);
+}
+
 /// A node whose clock is behind its disk continues as another actor (rule S4). That must not hide
 /// an old copy.
 #[test]

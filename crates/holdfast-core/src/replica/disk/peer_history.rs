@@ -4,7 +4,7 @@
 //! At each start a node tells every member its actor, the number of the start and its tick bound. A
 //! member that has heard of a later start, or of a higher bound from an earlier run, says so.
 //! Starts are noted on disk before they are answered. Bounds come with gossip while a node writes,
-//! and are noted from time to time: only they show a copy that was restored within one run.
+//! and each higher one is noted on disk too: only they show a copy that was restored within one run.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -21,9 +21,6 @@ pub(crate) const HEARD_KEY: &[u8] = b"heard";
 
 /// The format version in the first byte of the peer history's row.
 const HEARD_VERSION: u8 = 1;
-
-/// A member's tick bound is stored again once it has grown by this much, in milliseconds.
-const NOTE_EVERY_MS: u64 = 60_000;
 
 /// After the peer history was written for gossip, the next such write waits a second for each this many members. All
 /// members share one row, so both its length and its rate of change grow with them.
@@ -50,8 +47,6 @@ struct PeerRecord {
 #[derive(Debug, Default)]
 pub(crate) struct PeerHistory {
     members: BTreeMap<NodeId, PeerRecord>,
-    /// The tick bound of each member when it was last marked for storing, in milliseconds.
-    noted_ms: BTreeMap<NodeId, u64>,
     /// Gossip has changed the peer history since it was last written to disk.
     is_unwritten: bool,
     /// Changes from gossip are not written to disk before this time, in monotonic microseconds.
@@ -165,12 +160,7 @@ impl PeerHistory {
             return false;
         }
         past.bound = bound;
-        let noted_ms = self.noted_ms.entry(node).or_default();
-        let is_due = bound.millis() >= noted_ms.saturating_add(NOTE_EVERY_MS);
-        if is_due {
-            *noted_ms = bound.millis();
-        }
-        is_due
+        true
     }
 
     /// Whether to write the changes from gossip now. `is_news` says that gossip has just made a change worth writing.
