@@ -20,7 +20,7 @@ use holdfast_core::wire::round_message::RoundRequest;
 use crate::members::{
     BUCKET, MINUTE_MS, cluster, edits, exists, members, object, replace, wait_minutes, with_bucket_and_spares, write,
 };
-use crate::one_key::{must_put, stored_at};
+use crate::one_key::{must_put, register_bucket, stored_at};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{COMPARE_EVERY_MS, PARTITION_BITS, SmallCluster, collect_soon, must_hold, node_at};
 
@@ -340,6 +340,38 @@ fn more_copies_count_only_once_their_homes_are_filled() {
         assert!(!cluster.nodes[0].0.layout().is_joint());
         (0..5).all(|at| stored_at(cluster, at, &Place::of(&BUCKET, "k", PARTITION_BITS)).is_some())
     });
+}
+
+/// A round kept the quorum of the layout in which its write had arrived, so a majority acknowledged a write with W=3.
+#[test]
+fn a_round_waits_for_w_homes_once_a_change_of_the_copies_is_cancelled() {
+    let settings = BucketSettings {
+        n: 5,
+        r: 3,
+        w: 3,
+        ..BUCKET
+    };
+    let mut cluster = SmallCluster::new(3);
+    register_bucket(&mut cluster, "b", settings);
+    cluster.pass_ms(10_000);
+    let partition = Place::of(&settings, "k", PARTITION_BITS).partition;
+    let homes = Vec::from_iter(cluster.layout.preference_list(partition));
+    let [first, last] = [homes[0], homes[2]].map(|home| home.0 as usize - 1);
+    cluster.loses = |_, _, message| asked(message) == Some(&Report);
+    let (bucket, from) = (settings.id, settings.n);
+    cluster
+        .change(first, edits(&[Copies { bucket, from, to: 3 }]))
+        .expect("chosen");
+
+    cluster.delay(|_, _, message| matches!(message, Message::Round { .. }));
+    cluster.begin(1, first, Request::Put(Put { settings, ..create() }));
+    cluster.change(first, edits(&[Cancel])).expect("chosen");
+    cluster.delay(move |_, to, message| to == last && matches!(message, Message::Round { .. }));
+    cluster.deliver_delayed();
+    cluster.pass_ms(1_000);
+    assert_eq!(cluster.answers(), [], "only two homes have the commit");
+    cluster.end_delays();
+    assert!(matches!(cluster.answer(), Answer::Put(_)));
 }
 
 /// The former home held hints for another key, so its outdated row passed for something that the minority had written.

@@ -123,7 +123,7 @@ impl CommitOp {
 
     /// The client's answer for one write of the round, or `None` while more homes must confirm the commit.
     fn answer(&self, step: &CoordinatorStep<'_>, write: &RoundWrite, decision: &Decision) -> Option<Answer> {
-        let tally = self.tally.needing(write.w);
+        let tally = self.tally.needing(write.w(step.layout()));
         let (needed, synced) = (tally.needed() as u8, tally.yes() as u8);
         let (reached, is_late) = (tally.possible() as u8, step.now().mono_us >= write.deadline_us);
         let down = || self.tally.with(Vote::Down).collect();

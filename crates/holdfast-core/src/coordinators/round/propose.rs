@@ -143,9 +143,9 @@ impl ProposeOp {
     /// Fails the writes that need more homes than can take part.
     fn fail_unavailable(&mut self, step: &mut CoordinatorStep<'_>) {
         let down: Vec<NodeId> = self.tally.with(Vote::Down).chain(self.tally.with(Vote::No)).collect();
-        let votes = self.tally.clone();
+        let (votes, layout) = (self.tally.clone(), step.config().layout.clone());
         self.fail(step, |write| {
-            let tally = votes.needing(write.w);
+            let tally = votes.needing(write.w(&layout));
             let (reached, needed) = (tally.possible(), tally.needed());
             (reached < needed).then(|| WriteFault::Unavailable {
                 needed: needed as u8,

@@ -9,6 +9,7 @@ use crate::coordinators::contents::content_of;
 use crate::coordinators::forward::ForwardOp;
 use crate::coordinators::go_ahead::go_ahead_tick_max;
 use crate::coordinators::put::IncomingPut;
+use crate::layout::Layout;
 use crate::origin::Origin;
 use crate::replica::step::Step;
 use crate::types::codec::Encoder;
@@ -60,8 +61,6 @@ pub(super) struct RoundWrite {
     content_ms: u64,
     /// Whether the write stores an object, in which case a full disk refuses it.
     pub(super) adds_data: bool,
-    /// How many homes must sync the commit before the answer. At least a majority must, even if this is lower.
-    pub(super) w: usize,
     /// Until when the answer waits for every home that is up. At most half the deadline, so that it arrives in time.
     pub(super) waits_for_all_us: u64,
     pub(super) deadline_us: u64,
@@ -98,12 +97,6 @@ impl RoundWrite {
             body,
             uploads: incoming.multipart,
             content_ms: incoming.content_ms,
-            w: if put.settings.id == SYSTEM_BUCKET {
-                1
-            } else {
-                let w = put.w.unwrap_or(put.settings.w);
-                step.layout().overruled_quorum(&put.settings, w).unwrap_or(w.into())
-            },
             waits_for_all_us: if put.wait_all {
                 step.now().after_ms(u64::from(incoming.deadline_ms) / 2)
             } else {
@@ -116,6 +109,17 @@ impl RoundWrite {
             whole_read: None,
             put,
         }
+    }
+
+    /// How many homes must sync the commit before the answer. At least a majority must, even if this is lower. A new
+    /// layout may begin or cease to overrule the bucket's quorums while the write waits (rule B2).
+    pub(super) fn w(&self, layout: &Layout) -> usize {
+        let settings = &self.put.settings;
+        if settings.id == SYSTEM_BUCKET {
+            return 1;
+        }
+        let w = self.put.w.unwrap_or(settings.w);
+        layout.overruled_quorum(settings, w).unwrap_or(w.into())
     }
 
     /// The sibling that this write makes under a dot.
