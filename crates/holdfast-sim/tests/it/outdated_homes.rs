@@ -12,10 +12,11 @@ use holdfast_core::wire::message::{Message, WritePurpose};
 use holdfast_core::wire::request::{
     Answer, Get, List, Listed, PageEntry, Put, PutValue, ReadFault, Request, WantedBodies,
 };
+use holdfast_core::wire::round_message::RoundRequest;
 use holdfast_sim::rng::{Rng, Stream};
 
 use crate::members::{BUCKET, edits, with_bucket_and_spares};
-use crate::one_key::{four_nodes, must_put, place, settled_roles, sloppy_value};
+use crate::one_key::{four_nodes, must_put, place, register_bucket, settled_roles, sloppy_value};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, must_hold, node_at, settings};
 use crate::writes::uploads::{complete, create};
@@ -119,6 +120,29 @@ fn a_conditional_put_is_found_beside_the_one_home_that_missed_it() {
         must_put(cluster, 1, b, conditional("new"));
         leave_only_a(cluster, roles);
         all_show(cluster, &[d, e, a], "new")
+    });
+}
+
+/// The round that finished a timed-out put left no hint, and the round of the retry had only the put's receipt.
+#[test]
+fn a_version_is_found_whose_put_was_acknowledged_by_its_receipt() {
+    must_hold(five_nodes(None), |cluster, roles| {
+        let [a, b, _, d, e] = roles;
+        let mut put = conditional("new");
+        put.settings.versioning = Versioning::Enabled;
+        register_bucket(cluster, "bucket", put.settings);
+        cluster.isolate(a);
+        cluster.loses = |from, to, message| match message {
+            Message::Round { ask, .. } => from != to && matches!(**ask, RoundRequest::Accept(..)),
+            _ => false,
+        };
+        let first = cluster.ask_as(1, b, Request::Put(put.clone()));
+        assert!(matches!(first, Answer::WriteFailed(_)), "{first:?}");
+        cluster.loses = |_, _, _| false;
+        cluster.pass_ms(30_000);
+        must_put(cluster, 1, b, put.clone());
+        leave_only_a(cluster, roles);
+        [d, e, a].map(|at| shown(cluster.ask(at, get(put.settings)))) == ["new"; 3]
     });
 }
 

@@ -13,6 +13,7 @@ use crate::coordinators::round::write::{Intent, RoundWrite};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
+use crate::types::bucket::BucketSettings;
 use crate::types::context::Context;
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
@@ -45,6 +46,21 @@ pub(super) struct CommitOp {
     until_us: u64,
 }
 
+/// The bucket's settings, if the proposal continues a write for which no client waits here. That write needs its hints
+/// now, because the round that acknowledges its retry has only its receipt (rules C8, H4). Returns `None` for a bucket
+/// with a source, because only homes may take an import's write (rule M4).
+fn settings_of_continued_write(
+    step: &CoordinatorStep<'_>,
+    round: &RoundId,
+    proposal: &Proposal,
+    decided: &[(RoundWrite, Decision)],
+) -> Option<BucketSettings> {
+    let mut applied = proposal.receipts.iter().filter(|receipt| receipt.outcome.is_ok());
+    applied.find(|receipt| decided.iter().all(|(write, _)| write.receipt != receipt.request))?;
+    let settings = step.buckets().registry().bucket_by_id(round.place.bucket)?.settings;
+    (!settings.has_source()).then_some(settings)
+}
+
 impl CommitOp {
     /// Sends the commit now, so that it reaches each home before the key's next prepare.
     pub(super) fn spawn(
@@ -55,9 +71,9 @@ impl CommitOp {
         content_ms: u64,
     ) {
         let written = decided.iter().filter(|(_, decision)| decision.is_ok());
-        let is_sloppy = written
-            .clone()
-            .any(|(write, _)| write.put.settings.sloppy && !write.put.settings.strict);
+        let is_sloppy = (written.clone().map(|(write, _)| write.put.settings))
+            .chain(settings_of_continued_write(step, &round, &proposal, &decided))
+            .any(|settings| settings.sloppy && !settings.strict);
         let settings_version = written.filter_map(|(write, _)| write.shown_under()).max().unwrap_or(0);
         let op = Self {
             id: step.new_op(),
