@@ -108,6 +108,9 @@ impl World {
             return;
         } else if Some(*of) != stamp {
             return monitor.decline(promise, "the layout has changed since the first comparison");
+        } else if self.members[peer].is_disk_lost && self.members[peer].disk.past_rows.begun_us().is_none() {
+            // The last reply was on its way when the disk was lost, and no process has run on the new one (rule S2).
+            return monitor.decline(promise, "the peer has lost the disk that was compared");
         }
         monitor.coverage.note(Situation::DifferencesJudged);
         let found = rows
