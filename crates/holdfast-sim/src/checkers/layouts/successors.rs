@@ -180,7 +180,11 @@ impl World {
                 if report.has_handed_over && *op != OpId::default() && request.stamps == [stamp_of(&sent.header)] {
                     let found = (!request.unconfirmable.is_empty() && self.holds_hints(member))
                         .then(|| format!("n{member} reports its handover, but holds hints"));
-                    monitor.report(self.now_us, Promise::HandoversAwaited, found);
+                    if found.is_some() && self.are_all_hints_newer(member, request.arrived_us) {
+                        monitor.decline(Promise::HandoversAwaited, "the report may predate all present hints");
+                    } else {
+                        monitor.report(self.now_us, Promise::HandoversAwaited, found);
+                    }
                 }
                 self.check_report(monitor, member, stamp_of(&sent.header), report);
             }
@@ -195,6 +199,15 @@ impl World {
         (has_rows(Space::Hints) || has_rows(Space::ChunkHints))
             && disk.rotted.is_empty()
             && !disk.store.has_damaged_table
+    }
+
+    /// Whether a member has stored each of its hints anew since then. A report is computed at some moment between its
+    /// request and the sync that releases it, so it need not show those. The hints of chunks have no history.
+    fn are_all_hints_newer(&self, member: usize, since_us: u64) -> bool {
+        let disk = self.members[member].disk_view();
+        let was_absent = |key: &[u8]| (disk.values_since(Space::Hints, key, since_us)).any(|row| row == Ok(None));
+        disk.store.rows(Space::ChunkHints).next().is_none()
+            && disk.store.rows(Space::Hints).all(|(key, _)| was_absent(key))
     }
 
     fn check_report(&mut self, monitor: &mut Monitor, member: usize, stamp: LayoutStamp, report: &LayoutReport) {
