@@ -196,8 +196,7 @@ impl CompareOp {
             }
             Err(_) => Fingerprint::UNKNOWN,
         };
-        // Chunks of unknown buckets are not sent (rule B8). A damaged block hides a bucket until the rows are set aside,
-        // which may wait for the refill that waits for this comparison (rule R3).
+        // Unknown buckets are skipped. A damaged block may hide one until the peer has refilled (rules B8, R3).
         self.is_partial |=
             what == ComparisonSubject::Chunks && step.buckets().seeks_bucket() && !step.disk().has_lasting_damage();
         if own.is_unknown() {

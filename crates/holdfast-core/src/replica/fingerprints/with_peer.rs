@@ -12,8 +12,8 @@ use crate::wire::load::Load;
 use crate::wire::message::{RangeRows, Refusal};
 
 impl Fingerprints<'_> {
-    /// Whether this node and `peer` may both be homes of a bucket's keys in a partition. Rows of an unknown bucket count
-    /// until it proves lost, because a peer that knows it would otherwise conclude that it lacks none (rule B8).
+    /// Whether this node and `peer` may both be homes of a bucket's keys in a partition. An unknown bucket counts until
+    /// it proves lost, because a peer that knows it would otherwise conclude that it lacks no row (rule B8).
     pub(crate) fn both_hold(&self, peer: NodeId, partition: Partition, bucket: BucketId) -> bool {
         let are_homes = |n| self.layout().are_both_old_homes([self.me(), peer], partition, n);
         (self.buckets().known_n(bucket)).map_or_else(|| !self.buckets().is_lost(bucket), are_homes)
