@@ -61,6 +61,7 @@ pub(crate) struct ChunkRepairs {
     next_look_us: u64,
     /// The last chunk whose repair was retried, so that chunks which cannot be repaired do not starve the others.
     last_retried: Option<ChunkId>,
+    pub(super) repaired_count: u64,
 }
 
 impl ChunkRepairs {
@@ -279,7 +280,7 @@ impl ChunkRepairOp {
         } else {
             step.anti_entropy.chunk_repairs.end(header.id, is_repaired);
         }
-        step.anti_entropy.chunks_repaired += u64::from(is_repaired);
+        step.anti_entropy.chunk_repairs.repaired_count += u64::from(is_repaired);
         step.anti_entropy.repair.chunk_repair_ended(header, is_repaired);
         if is_repaired {
             let of = header.owner.clone();

@@ -9,7 +9,7 @@ use crate::types::place::Place;
 use crate::types::storage::Space;
 
 impl AntiEntropyStep<'_> {
-    /// Begins to repair the damaged hints. Runs again with every comparison, because a repair may need all homes up.
+    /// Begins to repair the damaged hints. Runs again with each turn of the rotation, as a repair may need all homes.
     pub(crate) fn repair_hints(&mut self) {
         let mut has_rewritten = false;
         for (space, key) in self.hints().damaged() {

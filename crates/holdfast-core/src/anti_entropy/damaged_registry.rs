@@ -10,7 +10,7 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 
 /// The time between two attempts to repair damaged rows of the registry, in milliseconds.
-pub(super) const REPAIR_EVERY_MS: u64 = 1_000;
+const REPAIR_EVERY_MS: u64 = 1_000;
 
 impl AntiEntropyStep<'_> {
     pub(crate) fn repair_registry(&mut self) {

@@ -9,6 +9,7 @@
 //! holds at that moment. What fails is tried again for ever, with pauses of up to a minute.
 
 use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
@@ -51,9 +52,17 @@ const DAMAGED_BACKOFF_MS_MAX: u64 = 5_000;
 /// How long a home may take to confirm a hint before the hint is left to the next walk, in milliseconds.
 const CONFIRM_WAIT_MS: u64 = 5_000;
 
+#[derive(Default)]
+pub(super) struct Handoffs {
+    /// The homes to which a handoff is running.
+    running: BTreeMap<NodeId, Handoff>,
+    /// The records that are being delivered to a home, so that none is sent twice at once.
+    delivering: BTreeSet<(NodeId, Place)>,
+}
+
 /// The state of the hinted handoff to one home that is kept between two scans of that home's hints.
 #[derive(Default)]
-pub(super) struct Handoff {
+struct Handoff {
     /// Whether the handoff's current scan has sent a hint. A hint that a home has confirmed does not count if it only
     /// waits to be readdressed after a layout change (rule H2).
     has_sent: bool,
@@ -65,19 +74,15 @@ pub(super) struct Handoff {
 impl AntiEntropyStep<'_> {
     /// Whether a home is owed hints that another walk could deliver.
     pub(super) fn awaits_handoff(&self) -> bool {
-        let stuck_count = |home| {
-            self.anti_entropy
-                .handing_off
-                .get(&home)
-                .map_or(0, |handoff| handoff.stuck_count)
-        };
+        let running = &self.anti_entropy.handoffs.running;
+        let stuck_count = |home| running.get(&home).map_or(0, |handoff| handoff.stuck_count);
         // Hints for a removed member cannot be delivered. They count again once they name the present homes (rule H2).
         let is_awaited = |home| self.layout().role(home).is_some_and(|role| role != MemberRole::Gone);
         (self.hints().index().all()).any(|owed| owed.count > stuck_count(owed.home) && is_awaited(owed.home))
     }
 
     fn note_hint_sent(&mut self, home: NodeId) {
-        if let Some(handoff) = self.anti_entropy.handing_off.get_mut(&home) {
+        if let Some(handoff) = self.anti_entropy.handoffs.running.get_mut(&home) {
             (handoff.has_sent, handoff.stuck_count) = (true, 0);
         }
     }
@@ -89,8 +94,8 @@ impl AntiEntropyStep<'_> {
         }
         for home in homes {
             let due = self.hints().index().owed_to(*home) > 0 && self.is_up(*home);
-            if due && !self.anti_entropy.handing_off.contains_key(home) {
-                self.anti_entropy.handing_off.insert(*home, Handoff::default());
+            if due && !self.anti_entropy.handoffs.running.contains_key(home) {
+                self.anti_entropy.handoffs.running.insert(*home, Handoff::default());
                 let op = HandoffOp::new(self, *home);
                 self.spawned.push(Box::new(op));
             }
@@ -154,12 +159,8 @@ impl HandoffOp {
     }
 
     fn walk_records(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        let in_flight = step
-            .anti_entropy
-            .delivering
-            .iter()
-            .filter(|(home, _)| *home == self.home)
-            .count();
+        let delivering = &step.anti_entropy.handoffs.delivering;
+        let in_flight = delivering.iter().filter(|(home, _)| *home == self.home).count();
         let room = IN_FLIGHT_MAX.saturating_sub(in_flight);
         if room > 0 {
             // Load the keys of a full batch of hints, because deliveries that end during the load free more room.
@@ -253,7 +254,7 @@ impl HandoffOp {
         }
         let owed_count = step.hints().index().owed_to(self.home);
         let owed_throughout = core::mem::replace(&mut self.owed_count, owed_count).min(owed_count);
-        if let Some(handoff) = step.anti_entropy.handing_off.get_mut(&self.home)
+        if let Some(handoff) = step.anti_entropy.handoffs.running.get_mut(&self.home)
             && !core::mem::take(&mut handoff.has_sent)
         {
             handoff.stuck_count = owed_throughout;
@@ -268,7 +269,7 @@ impl HandoffOp {
     }
 
     fn finish(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        step.anti_entropy.handing_off.remove(&self.home);
+        step.anti_entropy.handoffs.running.remove(&self.home);
         Progress::Done
     }
 }
@@ -367,7 +368,7 @@ struct DeliverOp {
 
 impl DeliverOp {
     fn spawn(step: &mut AntiEntropyStep<'_>, home: NodeId, place: Place) {
-        if !step.anti_entropy.delivering.insert((home, place.clone())) {
+        if !step.anti_entropy.handoffs.delivering.insert((home, place.clone())) {
             return;
         }
         let op = Self {
@@ -417,7 +418,10 @@ impl DeliverOp {
         if self.write.is_some() && !is_kept {
             step.note_hint_sent(self.home);
         }
-        step.anti_entropy.delivering.remove(&(self.home, self.place.clone()));
+        step.anti_entropy
+            .handoffs
+            .delivering
+            .remove(&(self.home, self.place.clone()));
         Progress::Done
     }
 }

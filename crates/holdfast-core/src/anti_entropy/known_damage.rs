@@ -6,23 +6,28 @@
 //! **Invariant**: damage that was known counts until it is repaired, or until a whole scrub has not found it again.
 //! Only a marker is stored, so after a restart the disk counts as damaged until that scrub has ended.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::anti_entropy::chunk_repair::ChunkRepairOp;
-use crate::anti_entropy::read_repair::{REPAIRS_MAX, ReadRepairOp};
+use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::anti_entropy::{AntiEntropy, AntiEntropyStep};
 use crate::layout::Layout;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::damage::{DAMAGED_KEY, SCRUB_DUE_KEY};
+use crate::types::ids::NodeId;
 use crate::types::place::Place;
 use crate::types::scrub::DamageSummary;
 use crate::types::storage::{Batch, Space, Storage};
 
 /// The most damaged keys that are remembered. A scrub finds any further ones again once these are repaired.
 const KEYS_MAX: usize = 4_096;
+
+/// I/O errors leave this many comparisons of chunks in a row incomplete. A bad sector gives the same error for ever, so
+/// later ones must not prolong a refill. This disk then counts as damaged instead (rules E8, T1).
+const READ_FAILURES_MAX: u8 = 3;
 
 /// The state of a scrub that is due ahead of its schedule.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -37,6 +42,8 @@ enum EarlyScrub {
 pub(crate) struct KnownDamage {
     /// The keys whose record or small body is damaged on this disk. Fingerprints do not cover bodies.
     keys: BTreeSet<Place>,
+    /// For each member, how many comparisons have failed to read chunks of this disk since the last one without errors.
+    read_failures: BTreeMap<NodeId, u8>,
     /// How many rows were noted as unreadable at the end of the last input.
     unreadable_count: u64,
     /// The last key whose repair was retried, so that keys which cannot be repaired do not starve the others.
@@ -82,6 +89,25 @@ impl KnownDamage {
         self.keys.remove(place);
     }
 
+    /// Notes that a comparison could not read chunks that a member may lack. Unlike an I/O error, corruption never passes.
+    pub(super) fn note_unread_chunks(&mut self, member: NodeId, is_corrupt: bool) {
+        let count = self.read_failures.entry(member).or_default();
+        *count = if is_corrupt { u8::MAX } else { count.saturating_add(1) };
+    }
+
+    pub(super) fn forget_unread_chunks(&mut self, member: NodeId) {
+        self.read_failures.remove(&member);
+    }
+
+    /// Whether a member may lack chunks that this disk has but cannot read, because of lasting errors.
+    pub(super) fn withholds_chunks_from(&self, member: NodeId) -> bool {
+        (self.read_failures.get(&member)).is_some_and(|count| *count > READ_FAILURES_MAX)
+    }
+
+    pub(super) fn has_unreadable_chunks(&self, layout: &Layout) -> bool {
+        (self.read_failures.keys()).any(|node| self.withholds_chunks_from(*node) && layout.member(*node).is_some())
+    }
+
     pub(super) const fn note_overflow(&mut self) {
         self.has_overflowed = true;
     }
@@ -113,10 +139,6 @@ impl KnownDamage {
 impl AntiEntropy {
     pub(crate) const fn is_damaged(&self) -> bool {
         self.damage.is_marked
-    }
-
-    pub(super) fn has_unreadable_chunks(&self, layout: &Layout) -> bool {
-        self.unserved.iter().any(|peer| layout.member(*peer).is_some())
     }
 }
 
@@ -153,7 +175,7 @@ impl AntiEntropyStep<'_> {
             || self.fingerprints().damaged_ranges_count() > 0
             || self.chunks().pieces().has_damage()
             || self.acceptor().has_known_damage()
-            || self.anti_entropy.has_unreadable_chunks(self.layout());
+            || self.anti_entropy.damage.has_unreadable_chunks(self.layout());
         let damage = &mut self.anti_entropy.damage;
         damage.is_lasting = is_lasting;
         damage.unreadable_count = if is_found { self.unreadable.count() } else { 0 };
@@ -178,11 +200,10 @@ impl AntiEntropyStep<'_> {
 
     /// Retries the repairs that were skipped or have failed. Otherwise their damage would count until the next read.
     pub(super) fn retry_repairs(&mut self) {
+        self.assign_unreadable_rows();
+        self.repair_hints();
         ChunkRepairOp::retry_damaged(self);
-        let (damage, room) = (
-            &mut self.anti_entropy.damage,
-            REPAIRS_MAX.saturating_sub(self.anti_entropy.repairing.len()),
-        );
+        let (damage, room) = (&mut self.anti_entropy.damage, self.anti_entropy.key_repairs.room());
         let is_next = |key: &&Place| damage.last_retried.as_ref().is_none_or(|last| *key > last);
         let (next, earlier): (Vec<_>, Vec<_>) = damage.keys.iter().partition(is_next);
         let due = Vec::from_iter(next.into_iter().chain(earlier).take(room).cloned());

@@ -14,7 +14,6 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::anti_entropy::compare::CompareOp;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::layout::{CodeFacts, MemberRole};
 use crate::membership::code_facts::code_facts;
@@ -29,8 +28,8 @@ use crate::wire::layout_message::{LayoutReply, LayoutRequest};
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 
-/// How long setting the rows aside must stay safe after the last comparison, in milliseconds. Meanwhile that
-/// comparison's repairs end, and gossip reports any member that is damaged or down, which takes up to 13 s (rule F1).
+/// How long setting the rows aside must stay safe after the last comparison, in milliseconds. Meanwhile gossip
+/// reports any member that is damaged or down, which takes up to 13 s (rule F1).
 const WAIT_MS: u64 = 20_000;
 
 /// The time between checks of whether the rows may be set aside, in milliseconds. Each visits all members and buckets.
@@ -39,8 +38,8 @@ const CHECK_EVERY_MS: u64 = 1_000;
 /// The preparation for abandoning and refilling the rows of a damaged disk. Times are in monotonic microseconds.
 struct Preparation {
     begun_us: u64,
-    /// The members with which this disk was compared before abandoning its rows, so that they have even its W=1 writes.
-    compared: BTreeSet<NodeId>,
+    /// The members with which this disk must still be compared, so that they have even its W=1 writes.
+    uncompared: BTreeSet<NodeId>,
     /// The replication factors (N) in use, as a healthy member has reported them. This node cannot rely on its own
     /// registry, because the damaged block may hold a bucket's row.
     reported_copies: Option<Vec<u8>>,
@@ -54,9 +53,13 @@ pub(super) struct LastingDamage {
 }
 
 impl LastingDamage {
+    pub(super) fn awaits_comparison(&self, peer: NodeId) -> bool {
+        (self.preparation.as_ref()).is_some_and(|own| own.uncompared.contains(&peer))
+    }
+
     pub(super) fn rows_compared(&mut self, peer: NodeId, begun_us: u64) {
         if let Some(preparation) = self.preparation.as_mut().filter(|own| own.begun_us <= begun_us) {
-            preparation.compared.insert(peer);
+            preparation.uncompared.remove(&peer);
         }
     }
 
@@ -77,9 +80,9 @@ impl AntiEntropyStep<'_> {
         self.anti_entropy.lasting.next_check_us = now.after_ms(CHECK_EVERY_MS);
         let registry = self.buckets().registry();
         let facts = code_facts(self.layout(), self.membership(), registry, self.config().planted);
-        let mut uncompared = BTreeSet::from_iter(self.other_holders());
+        let holders = BTreeSet::from_iter(self.other_holders());
         let is_sound = |node: &NodeId| !facts.damaged.contains(node) && !facts.refilling.contains(node);
-        let source = uncompared.iter().copied().find(is_sound);
+        let source = holders.iter().copied().find(is_sound);
         let Some(source) = source.filter(|_| self.may_lose_rows(&facts)) else {
             self.anti_entropy.lasting.preparation = None;
             return;
@@ -88,14 +91,12 @@ impl AntiEntropyStep<'_> {
         let is_report_covered = reported.is_some_and(|copies| self.is_loss_covered(&facts, copies));
         let preparation = (self.anti_entropy.lasting.preparation).get_or_insert_with(|| Preparation {
             begun_us: now.mono_us,
-            compared: BTreeSet::new(),
+            uncompared: holders,
             reported_copies: None,
             ends_us: now.after_ms(WAIT_MS),
         });
-        uncompared.retain(|node| !preparation.compared.contains(node));
-        if let Some(next) = uncompared.first() {
+        if !preparation.uncompared.is_empty() {
             preparation.ends_us = now.after_ms(WAIT_MS);
-            CompareOp::spawn(self, *next);
         } else if !is_report_covered {
             let id = self.new_op();
             self.spawned.push(Box::new(CopiesQuestionOp { id, to: source }));

@@ -6,9 +6,9 @@
 //! finds damage on this node's disk, and [`chunk_repair`] replaces damaged chunks. `unreadable_rows` notes
 //! the damage that any other read meets. `known_damage` says whether this disk counts as damaged, and `lasting_damage` when its rows are set aside.
 
-mod catch_up;
 pub(crate) mod chunk_repair;
 pub(crate) mod compare;
+mod comparisons;
 pub(crate) mod damaged_hints;
 pub(crate) mod damaged_registry;
 pub(crate) mod damaged_uploads;
@@ -16,39 +16,34 @@ pub(crate) mod hinted_handoff;
 mod known_damage;
 mod lasting_damage;
 pub(crate) mod read_repair;
-mod refill_deliveries;
-mod refill_turns;
 pub(crate) mod repair_all;
 pub(crate) mod repair_progress;
-pub(crate) mod schedule;
 pub(crate) mod scrub;
 pub(crate) mod scrub_memory;
-mod seen_siblings;
 pub(crate) mod unreadable_rows;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::anti_entropy::catch_up::{CatchUp, CatchUpRetries};
-use crate::anti_entropy::seen_siblings::SeenSiblings;
 use crate::gc::GcStep;
 use crate::layout::Layout;
 use crate::replica::fingerprints::FingerprintIndex;
 use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::step::Step;
 use crate::types::ids::NodeId;
-use crate::types::place::Place;
 use crate::types::repair::RepairReport;
-use crate::types::scrub::{DiskHealth, RegisterDamage, ScrubReport};
+use crate::types::scrub::{DiskHealth, RegisterDamage};
 use crate::types::storage::Storage;
 use crate::wire::operation::{Layer, Operation};
-use chunk_repair::ChunkRepairs;
+use chunk_repair::{ChunkRepairOp, ChunkRepairs};
+use comparisons::Comparisons;
+use hinted_handoff::Handoffs;
 use known_damage::KnownDamage;
 use lasting_damage::LastingDamage;
-use refill_deliveries::RefillDeliveries;
-use refill_turns::RefillTurns;
+use read_repair::KeyRepairs;
 use repair_progress::RepairProgress;
-use schedule::ComparisonTurns;
+use scrub::{ScrubOp, Scrubs};
 use unreadable_rows::UnreadableRows;
 
 pub(crate) struct AntiEntropyLayer;
@@ -57,61 +52,24 @@ impl Layer for AntiEntropyLayer {
     type Step<'a> = AntiEntropyStep<'a>;
 }
 
-/// Comparisons and repairs that are running, and what they have found since the start.
+/// The state of each part of anti-entropy.
 #[derive(Default)]
 pub(crate) struct AntiEntropy {
-    scrub: ScrubReport,
-    /// When the next scrub begins, in monotonic microseconds. `None` while one is running, and
-    /// before the first.
-    next_scrub_us: Option<u64>,
-    /// The first scrub since the node's start has begun, which reads the disk to compute the fingerprints.
-    has_scrubbed: bool,
     /// The progress of the repair on demand, which an operator asks for.
     repair: RepairProgress,
-    /// Members with which a comparison is running.
-    comparing: BTreeSet<NodeId>,
-    catch_up: CatchUp,
-    catch_up_retries: CatchUpRetries,
-    seen_siblings: SeenSiblings,
-    /// Whether the disk was full at the last check. When it has room again, this node catches up.
-    was_full: bool,
-    /// For each member, the comparisons since its chunks were last compared. Absent if the member has been away since.
-    compared_without_chunks: BTreeMap<NodeId, u8>,
-    /// When the next comparison begins, in monotonic microseconds.
-    next_compare_us: Option<u64>,
-    turns: ComparisonTurns,
-    /// When the other members are asked for damaged registry rows again, in monotonic microseconds.
-    next_registry_repair_us: Option<u64>,
-    /// The keys that are being repaired, and since when, so that a popular stale key is repaired only once.
-    repairing: BTreeMap<Place, u64>,
-    /// The keys of the rows of uploads and parts that are being repaired.
-    repairing_uploads: BTreeSet<Vec<u8>>,
-    /// Members whose last comparison was not reported to them, because of undelivered hints or strays, or an I/O error (rule E8).
-    unreported: BTreeSet<NodeId>,
-    /// For each member, how many comparisons have met a local I/O error since the last complete, error-free one.
-    failed_comparisons: BTreeMap<NodeId, u8>,
-    /// Members that may lack chunks which this disk has but cannot read, because of lasting I/O errors or a corrupt index.
-    unserved: BTreeSet<NodeId>,
-    deliveries: RefillDeliveries,
-    refill_turns: RefillTurns,
+    key_repairs: KeyRepairs,
+    handoffs: Handoffs,
     damage: KnownDamage,
     lasting: LastingDamage,
     chunk_repairs: ChunkRepairs,
-    /// Homes to which a handoff is running.
-    handing_off: BTreeMap<NodeId, hinted_handoff::Handoff>,
-    /// Records being delivered to a home, so that none is sent twice at once.
-    delivering: BTreeSet<(NodeId, Place)>,
-    /// The number of rows and chunks that comparisons have found to differ.
-    differences: u64,
-    /// The number of keys whose copies were made equal, or whose damaged copy on this disk was replaced.
-    records_repaired: u64,
-    /// The number of damaged chunks that were repaired.
-    chunks_repaired: u64,
-    /// The number of keys whose damaged copy on this disk was replaced while other homes' copies were damaged, too. A
-    /// write that only the damaged copies held is lost.
-    copies_lost: u64,
-    /// The number of fingerprints in memory that did not match the rows on disk. Each one is a bug in this program.
-    fingerprints_wrong: u64,
+    /// The keys of the rows of uploads and parts that are being repaired.
+    repairing_uploads: BTreeSet<Vec<u8>>,
+    /// When the other members are asked for damaged registry rows again, in monotonic microseconds.
+    pub(crate) next_registry_repair_us: Option<u64>,
+    pub(crate) scrubs: Scrubs,
+    pub(crate) comparisons: Comparisons,
+    /// Whether the disk was full at the last check.
+    was_full: bool,
 }
 
 impl AntiEntropy {
@@ -120,27 +78,6 @@ impl AntiEntropy {
             damage: KnownDamage::read(storage),
             ..Self::default()
         }
-    }
-
-    pub(crate) fn has_caught_up_with(&self, member: NodeId) -> bool {
-        self.catch_up.is_done(member)
-    }
-
-    pub(crate) const fn refill_blocker(&self) -> Option<NodeId> {
-        self.deliveries.last_blocker
-    }
-
-    pub(crate) const fn next_scrub_us(&self) -> Option<u64> {
-        self.next_scrub_us
-    }
-
-    pub(crate) const fn next_compare_us(&self) -> Option<u64> {
-        self.next_compare_us
-    }
-
-    /// When the other members are asked for damaged registry rows again, in monotonic microseconds.
-    pub(crate) const fn next_registry_repair_us(&self) -> Option<u64> {
-        self.next_registry_repair_us
     }
 
     /// Progress of the repair that an operator asked for, or the result of the last one.
@@ -157,28 +94,16 @@ impl AntiEntropy {
     ) -> DiskHealth {
         DiskHealth {
             is_read: fingerprints.are_known(),
-            differences: self.differences,
-            fingerprints_wrong: self.fingerprints_wrong,
-            scrub: self.scrub,
-            records_repaired: self.records_repaired,
-            chunks_repaired: self.chunks_repaired,
-            copies_lost: self.copies_lost,
+            differences: self.comparisons.differences,
+            fingerprints_wrong: self.scrubs.fingerprints_wrong,
+            scrub: self.scrubs.report,
+            records_repaired: self.key_repairs.repaired_count,
+            chunks_repaired: self.chunk_repairs.repaired_count,
+            copies_lost: self.key_repairs.copies_lost,
             registers,
-            has_unreadable_chunks: self.has_unreadable_chunks(layout),
+            has_unreadable_chunks: self.damage.has_unreadable_chunks(layout),
             damage: self.damage.summary(fingerprints.damaged_ranges_count()),
         }
-    }
-
-    /// Whether a scrub begins now, because it is due or an operator wants one. The first input
-    /// after a start begins the first one.
-    fn begin_scrub(&mut self, now_us: u64, is_wanted: bool) -> bool {
-        let is_wanted = is_wanted || self.damage.is_scrub_due();
-        let is_due = !self.has_scrubbed || self.next_scrub_us.is_some_and(|at_us| is_wanted || at_us <= now_us);
-        if is_due {
-            self.has_scrubbed = true;
-            self.next_scrub_us = None;
-        }
-        is_due
     }
 }
 
@@ -207,6 +132,46 @@ impl<'a> AntiEntropyStep<'a> {
 
     pub(crate) const fn gc_mut(&mut self) -> &mut GcStep<'a> {
         &mut self.below
+    }
+
+    /// Begins the scrubs and repairs that are due, and adds the routine comparisons to the schedule.
+    pub(crate) fn begin_due_work(&mut self) {
+        ScrubOp::spawn_if_due(self);
+        if self.disk().trust().is_confirmed() {
+            self.disk_mut().plan_filling();
+            ChunkRepairOp::retry_if_due(self);
+        }
+        self.look_for_siblings_if_due();
+        if self.rotate_if_due() {
+            self.retry_repairs();
+        }
+        self.judge_lasting_damage();
+        self.repair_registry_if_due();
+    }
+
+    /// Brings this node and a member up to date with each other after one of them was away, and retries the work that
+    /// may have waited for that member.
+    pub(crate) fn catch_up_with(&mut self, node: NodeId) {
+        self.anti_entropy.comparisons.member_returned(node);
+        self.anti_entropy.lasting.member_returned();
+        if self.disk().trust().is_confirmed() {
+            self.repair_registry();
+            self.retry_repairs();
+            self.chunks_mut().pieces_mut().strays.hurry();
+            self.begin_handoffs(&[node]);
+        }
+    }
+
+    /// Catches up with all members when this disk has room again, because it has refused writes while it was full.
+    pub(crate) fn catch_up_after_full_disk(&mut self) {
+        let is_full = self.disk().is_full();
+        if core::mem::replace(&mut self.anti_entropy.was_full, is_full) && !is_full {
+            for member in self.layout().members() {
+                if member.id != self.me() && self.is_up(member.id) {
+                    self.catch_up_with(member.id);
+                }
+            }
+        }
     }
 }
 

@@ -8,6 +8,7 @@
 //! number of times.
 
 use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
@@ -33,7 +34,86 @@ use crate::wire::request::WantedBodies;
 pub(super) const REPLY_WAIT_MS: u64 = 3_000;
 
 /// The limit of read repairs in flight, at which comparisons and repairs on demand wait.
-pub(crate) const REPAIRS_MAX: usize = 64;
+const REPAIRS_MAX: usize = 64;
+
+/// Work that waits for the repairs of keys that it has begun or joined.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RepairWaiter {
+    /// The comparison of records with this member.
+    Comparison(NodeId),
+    RepairOnDemand,
+}
+
+struct KeyRepair {
+    /// When the repair began, in monotonic microseconds.
+    begun_us: u64,
+    waiters: BTreeSet<RepairWaiter>,
+}
+
+/// The running read repairs, at most one for each key, and who waits for them.
+#[derive(Default)]
+pub(super) struct KeyRepairs {
+    running: BTreeMap<Place, KeyRepair>,
+    /// The members whose running comparison has found a key that was not repaired.
+    failed_for: BTreeSet<NodeId>,
+    /// The number of keys whose copies were made equal, or whose damaged copy on this disk was replaced.
+    pub(super) repaired_count: u64,
+    /// The number of keys whose damaged copy on this disk was replaced while other homes' copies were damaged, too. A
+    /// write that only the damaged copies held is lost.
+    pub(super) copies_lost: u64,
+}
+
+impl KeyRepairs {
+    /// How many more repairs background work may begin.
+    pub(super) fn room(&self) -> usize {
+        REPAIRS_MAX.saturating_sub(self.running.len())
+    }
+
+    pub(super) fn begun_us(&self, place: &Place) -> Option<u64> {
+        self.running.get(place).map(|repair| repair.begun_us)
+    }
+
+    /// Makes `waiter` wait for the repair of a key. A repair that could not begin counts as failed.
+    pub(super) fn track(&mut self, place: &Place, waiter: RepairWaiter) {
+        match self.running.get_mut(place) {
+            Some(repair) => _ = repair.waiters.insert(waiter),
+            None => self.fail(waiter),
+        }
+    }
+
+    pub(super) fn is_awaited_by(&self, waiter: RepairWaiter) -> bool {
+        self.running.values().any(|repair| repair.waiters.contains(&waiter))
+    }
+
+    /// Stops tracking for a comparison, and returns whether all repairs that it has waited for have succeeded.
+    pub(super) fn end_comparison(&mut self, member: NodeId) -> bool {
+        let mut has_failed = self.failed_for.remove(&member);
+        for repair in self.running.values_mut() {
+            has_failed |= repair.waiters.remove(&RepairWaiter::Comparison(member));
+        }
+        !has_failed
+    }
+
+    /// Ends the repair of a key, and returns whether the repair on demand has waited for it.
+    fn end(&mut self, place: &Place, outcome: KeyRepairOutcome) -> bool {
+        self.repaired_count += u64::from(outcome == KeyRepairOutcome::Repaired);
+        let waiters = self
+            .running
+            .remove(place)
+            .map(|repair| repair.waiters)
+            .unwrap_or_default();
+        if outcome.is_failure() {
+            waiters.iter().for_each(|waiter| self.fail(*waiter));
+        }
+        waiters.contains(&RepairWaiter::RepairOnDemand)
+    }
+
+    fn fail(&mut self, waiter: RepairWaiter) {
+        if let RepairWaiter::Comparison(member) = waiter {
+            self.failed_for.insert(member);
+        }
+    }
+}
 
 pub(crate) struct ReadRepairOp {
     id: OpId,
@@ -75,8 +155,9 @@ impl ReadRepairOp {
         let Some(n) = step.buckets().n_to_repair(place.bucket).filter(|_| may_begin) else {
             return false;
         };
-        let now_us = step.now().mono_us;
-        step.anti_entropy.repairing.insert(place.clone(), now_us);
+        let (begun_us, waiters) = (step.now().mono_us, BTreeSet::new());
+        let repair = KeyRepair { begun_us, waiters };
+        step.anti_entropy.key_repairs.running.insert(place.clone(), repair);
         step.rows_mut().note_repair_begun(place);
         let op = Self {
             id: step.new_op(),
@@ -262,33 +343,25 @@ impl ReadRepairOp {
         let nodes = Vec::from_iter(self.damaged.iter().copied().filter(|node| !is_covered(node)));
         if nodes.len() + usize::from(self.own_remains.is_none()) > 1 {
             let of = self.place.object_key();
-            step.anti_entropy.copies_lost += 1;
+            step.anti_entropy.key_repairs.copies_lost += 1;
             step.tell(ClusterEvent::CopiesLost { of, nodes });
         }
         true
     }
 
     fn finish(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        step.anti_entropy.repairing.remove(&self.place);
         let ended = match (self.is_partial || !self.sent.is_empty(), self.has_written) {
             (true, _) => KeyRepairOutcome::Failed,
             _ if self.lacks_room => KeyRepairOutcome::NoRoom,
             (false, true) => KeyRepairOutcome::Repaired,
             (false, false) => KeyRepairOutcome::Equal,
         };
-        step.anti_entropy.records_repaired += u64::from(ended == KeyRepairOutcome::Repaired);
         let others = other_homes(step, &self.place, self.n).len();
-        let has_failed = ended.is_failure();
-        if !has_failed && self.answered.len() >= others {
+        if !ended.is_failure() && self.answered.len() >= others {
             step.hints_mut().end_repair(&self.place);
         }
-        step.anti_entropy.repair.key_repair_ended(&self.place, ended);
-        step.anti_entropy.catch_up.key_repair_ended(&self.place, has_failed);
-        step.anti_entropy
-            .seen_siblings
-            .key_repair_ended(&self.place, has_failed);
-        step.note_seen_siblings();
-        step.note_equal_records();
+        let is_awaited = step.anti_entropy.key_repairs.end(&self.place, ended);
+        (step.anti_entropy.repair).key_repair_ended(&self.place, ended, is_awaited);
         Progress::Done
     }
 }
@@ -302,16 +375,17 @@ pub(super) fn other_homes(step: &AntiEntropyStep<'_>, place: &Place, n: u8) -> V
 
 impl AntiEntropyStep<'_> {
     pub(crate) fn is_being_repaired(&self, place: &Place) -> bool {
-        self.anti_entropy.repairing.contains_key(place)
+        self.anti_entropy.key_repairs.running.contains_key(place)
     }
 
     /// Begins a read repair of a key, and makes a running repair on demand wait for it.
     pub(crate) fn repair_tracked(&mut self, place: &Place) {
-        self.anti_entropy.repair.track_key(place);
         if !ReadRepairOp::spawn(self, place) && !self.is_being_repaired(place) {
             self.anti_entropy
                 .repair
-                .key_repair_ended(place, KeyRepairOutcome::Failed);
+                .key_repair_ended(place, KeyRepairOutcome::Failed, true);
+        } else if self.anti_entropy.repair.is_running() {
+            self.anti_entropy.key_repairs.track(place, RepairWaiter::RepairOnDemand);
         }
     }
 }

@@ -16,8 +16,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::chunk_repair::ChunkRepairOp;
-use crate::anti_entropy::compare::{CompareOp, STAGES};
-use crate::anti_entropy::read_repair::REPAIRS_MAX;
+use crate::anti_entropy::compare::STAGES;
+use crate::anti_entropy::read_repair::RepairWaiter;
 use crate::anti_entropy::scrub::check_bodies;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::replica::fingerprints::COMPARED_SPACES;
@@ -26,7 +26,7 @@ use crate::replica::step::Step;
 use crate::types::event::ClusterEvent;
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{ChunkId, NodeId, Partition};
-use crate::types::repair::{Portion, RepairOfMember, RepairOfMemberState as State, RepairStage};
+use crate::types::repair::{Portion, RepairOfMemberState as State, RepairStage};
 use crate::types::storage::Space;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
@@ -183,14 +183,18 @@ impl RepairAllOp {
     /// Runs the comparisons of a repair on demand, with one member after the other.
     fn compare(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if let Some(node) = step.anti_entropy.repair.comparing() {
-            match step.anti_entropy.repair.take_comparison_result() {
-                Some(is_complete) => self.note_comparison(step, node, is_complete),
-                None if has_elapsed(step, step.anti_entropy.repair.progressed_us(), STUCK_MS) => {
-                    step.anti_entropy.repair.give_up_comparing();
-                    set_state(step, node, State::Incomplete);
-                }
-                None => return poll_later(step),
+            let is_awaited = step.anti_entropy.repair.is_comparing(node) && step.is_up(node);
+            if is_awaited && !has_elapsed(step, step.anti_entropy.repair.progressed_us(), STUCK_MS) {
+                return poll_later(step);
             }
+            let attempts = self.attempts.iter().filter(|tried| **tried == node).count();
+            let state = match (step.anti_entropy.repair.end_comparing(), step.is_up(node)) {
+                (true, _) => State::Compared,
+                (false, false) => State::Down,
+                (false, true) if !is_awaited && attempts < ATTEMPTS_MAX => State::Waiting,
+                (false, true) => State::Incomplete,
+            };
+            set_state(step, node, state);
         }
         let wanted: Vec<NodeId> = step
             .anti_entropy
@@ -205,21 +209,17 @@ impl RepairAllOp {
             // This node must not compare until other members have confirmed that its disk is no old copy (rule S1).
             let can_be_asked = step.is_up(*node) && step.disk().trust().is_confirmed();
             set_state(step, *node, if can_be_asked { State::Waiting } else { State::Down });
-            // Wait for a comparison that is already running, and do not count it: it began before the scrub ended.
-            if can_be_asked && !step.anti_entropy.comparing.contains(node) {
+            if can_be_asked {
                 self.attempts.push(*node);
                 self.idle_from_us = None;
                 step.anti_entropy.repair.begin_comparing(*node, step.now().mono_us);
                 set_state(step, *node, State::Comparing);
-                CompareOp::spawn(step, *node);
+                step.anti_entropy.comparisons.update_soon();
                 return poll_later(step);
             }
         }
-        let is_away = |member: &RepairOfMember| member.state != State::Waiting;
-        let are_all_away = step.anti_entropy.repair.report.members.iter().all(is_away);
-        let wait_ms = if are_all_away { AWAY_WAIT_MS } else { STUCK_MS };
         let idle_from_us = *self.idle_from_us.get_or_insert(step.now().mono_us);
-        if !wanted.is_empty() && !has_elapsed(step, idle_from_us, wait_ms) {
+        if !wanted.is_empty() && !has_elapsed(step, idle_from_us, AWAY_WAIT_MS) {
             return poll_later(step);
         }
         for node in wanted {
@@ -231,22 +231,14 @@ impl RepairAllOp {
         poll_later(step)
     }
 
-    /// Records how a comparison with a member ended. An incomplete one is repeated once.
-    fn note_comparison(&self, step: &mut AntiEntropyStep<'_>, node: NodeId, is_complete: bool) {
-        let attempts = self.attempts.iter().filter(|tried| **tried == node).count();
-        let state = match (is_complete, step.is_up(node)) {
-            (true, _) => State::Compared,
-            (false, false) => State::Down,
-            (false, true) if attempts < ATTEMPTS_MAX => State::Waiting,
-            (false, true) => State::Incomplete,
-        };
-        set_state(step, node, state);
-    }
-
     /// The last stage of a repair on demand: waits for key and chunk repairs, retries failures, and rereads damaged
     /// ranges.
     fn wait_for_repairs(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        if retry_failed(step) || step.anti_entropy.repair.is_repairing() {
+        let awaits_keys = step
+            .anti_entropy
+            .key_repairs
+            .is_awaited_by(RepairWaiter::RepairOnDemand);
+        if retry_failed(step) || awaits_keys || step.anti_entropy.repair.awaits_chunk_repairs() {
             return poll_later(step);
         }
         if let Some((space, range)) = step.anti_entropy.repair.take_damaged() {
@@ -321,7 +313,7 @@ fn poll_later(step: &AntiEntropyStep<'_>) -> Progress {
 /// Retries failed repairs of keys and chunks, as many as may run at once. Returns whether any had failed.
 fn retry_failed(step: &mut AntiEntropyStep<'_>) -> bool {
     let has_failed = step.anti_entropy.repair.has_failed();
-    while step.anti_entropy.repairing.len() < REPAIRS_MAX
+    while step.anti_entropy.key_repairs.room() > 0
         && let Some(place) = step.anti_entropy.repair.take_failed()
     {
         step.repair_tracked(&place);

@@ -11,6 +11,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use crate::types::comparison::ComparedData;
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{ChunkId, NodeId, ObjectKey};
 use crate::types::place::Place;
@@ -45,8 +46,6 @@ pub(crate) struct RepairProgress {
     /// The repair on demand is waiting for its scrub to begin.
     is_scrub_wanted: bool,
     is_scrub_over: bool,
-    /// The keys whose read repairs the repair on demand waits for.
-    tracked: BTreeSet<Place>,
     repairing_chunks: BTreeSet<ChunkId>,
     /// The keys whose repair has failed and awaits its retry, and the keys that have had their one retry.
     failed: BTreeSet<Place>,
@@ -64,8 +63,10 @@ pub(crate) struct RepairProgress {
     unneeded_chunks: BTreeSet<ChunkId>,
     /// The member with which the repair on demand is comparing.
     comparing: Option<NodeId>,
-    /// Whether the current comparison was complete, or `None` while it is running.
-    comparison_result: Option<bool>,
+    /// The comparison with that member that is awaited: first that of records, then that of chunks, then none.
+    awaited: Option<ComparedData>,
+    /// Whether the comparisons with that member have been complete so far.
+    is_complete: bool,
     /// When the current comparison last made progress, in monotonic microseconds.
     progressed_us: u64,
 }
@@ -146,20 +147,13 @@ impl RepairProgress {
 
 /// The key and chunk repairs that a repair on demand waits for.
 impl RepairProgress {
-    /// Makes the running repair on demand wait for this key's read repair.
-    pub(crate) fn track_key(&mut self, place: &Place) {
-        if self.is_running() {
-            self.tracked.insert(place.clone());
-        }
-    }
-
     /// Records how a key's read repair ended, even if the repair on demand did not start it.
-    pub(crate) fn key_repair_ended(&mut self, place: &Place, ended: KeyRepairOutcome) {
+    pub(crate) fn key_repair_ended(&mut self, place: &Place, ended: KeyRepairOutcome, is_awaited: bool) {
         if !self.is_running() {
             return;
         }
         self.report.healed.records += u64::from(ended == KeyRepairOutcome::Repaired);
-        if !self.tracked.remove(place) || !ended.is_failure() {
+        if !is_awaited || !ended.is_failure() {
             return;
         }
         if self.retried.contains(place) || self.failed.len() + self.retried.len() >= FAILED_MAX {
@@ -239,9 +233,8 @@ impl RepairProgress {
         }
     }
 
-    /// Whether the repair on demand still waits for the repair of any key or chunk.
-    pub(crate) fn is_repairing(&self) -> bool {
-        !self.tracked.is_empty() || !self.repairing_chunks.is_empty()
+    pub(crate) fn awaits_chunk_repairs(&self) -> bool {
+        !self.repairing_chunks.is_empty()
     }
 
     /// Whether the failed repair of any key or chunk still awaits its retry.
@@ -277,18 +270,20 @@ impl RepairProgress {
 /// The progress of the comparisons of a repair on demand.
 impl RepairProgress {
     pub(crate) fn begin_comparing(&mut self, node: NodeId, now_us: u64) {
-        self.comparing = Some(node);
-        self.comparison_result = None;
-        self.progressed_us = now_us;
+        (self.comparing, self.awaited) = (Some(node), Some(ComparedData::Records));
+        (self.is_complete, self.progressed_us) = (true, now_us);
     }
 
     pub(crate) const fn comparing(&self) -> Option<NodeId> {
         self.comparing
     }
 
-    /// Whether the running comparison with this member is part of the repair on demand.
     pub(crate) fn is_comparing(&self, node: NodeId) -> bool {
-        self.comparing == Some(node) && self.comparison_result.is_none()
+        self.comparing == Some(node) && self.awaited.is_some()
+    }
+
+    pub(crate) fn awaits(&self, node: NodeId, data: ComparedData) -> bool {
+        self.comparing == Some(node) && self.awaited == Some(data)
     }
 
     pub(crate) fn comparison_progressed(&mut self, node: NodeId, now_us: u64) {
@@ -298,8 +293,15 @@ impl RepairProgress {
     }
 
     /// Updates a comparison's progress from the key that it has reached. Each stage covers `partitions` partitions.
-    pub(crate) fn comparison_reached(&mut self, node: NodeId, stage: usize, key: &[u8], partitions: u64) {
-        if !self.is_comparing(node) {
+    pub(crate) fn comparison_reached(
+        &mut self,
+        node: NodeId,
+        data: ComparedData,
+        stage: usize,
+        key: &[u8],
+        partitions: u64,
+    ) {
+        if !self.awaits(node, data) {
             return;
         }
         let partition = key
@@ -322,24 +324,16 @@ impl RepairProgress {
         self.is_running() && self.report.degraded_keys.len() < NAMED_MAX
     }
 
-    pub(crate) fn comparison_ended(&mut self, node: NodeId, is_complete: bool) {
-        if self.is_comparing(node) {
-            self.comparison_result = Some(is_complete);
-        }
+    /// Records how the awaited comparison has ended, and whether the chunks are to be compared next.
+    pub(crate) fn comparison_ended(&mut self, is_complete: bool, goes_on: bool) {
+        self.is_complete &= is_complete;
+        self.awaited = goes_on.then_some(ComparedData::Chunks);
     }
 
-    /// Takes whether the awaited comparison was complete. Returns `None` while it is running.
-    pub(crate) const fn take_comparison_result(&mut self) -> Option<bool> {
-        let comparison_result = self.comparison_result.take();
-        if comparison_result.is_some() {
-            self.comparing = None;
-        }
-        comparison_result
-    }
-
-    /// Stops waiting for the current comparison.
-    pub(crate) const fn give_up_comparing(&mut self) {
+    /// Stops comparing with the member. Returns whether both comparisons have ended, and were complete.
+    pub(crate) const fn end_comparing(&mut self) -> bool {
         self.comparing = None;
+        self.awaited.take().is_none() && self.is_complete
     }
 
     /// When the current comparison last made progress, in monotonic microseconds.

@@ -21,7 +21,6 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::anti_entropy::chunk_repair::{ChunkRepairOp, may_have_other_home};
-use crate::anti_entropy::read_repair::REPAIRS_MAX;
 use crate::anti_entropy::scrub_memory::ScrubMemory;
 use crate::anti_entropy::unreadable_rows::counts_as_damage;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
@@ -38,6 +37,7 @@ use crate::types::fingerprint::{KeyRange, SEGMENT_ROWS};
 use crate::types::ids::{NodeId, Tick};
 use crate::types::place::Place;
 use crate::types::repair::RepairStage;
+use crate::types::scrub::ScrubReport;
 use crate::types::storage::{Batch, ChunkHeader, ReadError, ScrubFindings, ScrubPosition, ScrubRequest, Space};
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, OpId};
@@ -65,6 +65,16 @@ const REPAIR_WAIT_MS: u64 = 20;
 
 /// A scrub skips a suspect piece that is not read within this many milliseconds. It may wait behind a rebuild's reads.
 const READ_WAIT_MS: u64 = 30_000;
+
+#[derive(Default)]
+pub(crate) struct Scrubs {
+    pub(super) report: ScrubReport,
+    /// When the next scrub begins, in monotonic microseconds. `None` while one is running, and before the first.
+    pub(crate) next_us: Option<u64>,
+    has_begun: bool,
+    /// The number of fingerprints in memory that did not match the rows on disk. Each one is a bug in this program.
+    pub(super) fingerprints_wrong: u64,
+}
 
 /// How far a scrub has come. Keyspaces are numbered as in [`COMPARED_SPACES`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -135,18 +145,20 @@ impl SegmentFindings {
 }
 
 impl ScrubOp {
-    /// Begins a scrub if one is due. The first one after a start only computes fingerprints.
+    /// Begins a scrub if one is due. The first input after a start begins one that only computes fingerprints.
     pub(crate) fn spawn_if_due(step: &mut AntiEntropyStep<'_>) {
-        let is_wanted = step.anti_entropy.repair.wants_scrub();
-        if !step.anti_entropy.begin_scrub(step.now().mono_us, is_wanted) {
+        let is_wanted = step.anti_entropy.repair.wants_scrub() || step.anti_entropy.damage.is_scrub_due();
+        let (now_us, scrubs) = (step.now().mono_us, &mut step.anti_entropy.scrubs);
+        if scrubs.has_begun && scrubs.next_us.take_if(|at_us| is_wanted || *at_us <= now_us).is_none() {
             return;
         }
+        scrubs.has_begun = true;
         let is_known = step.fingerprints().are_known();
         let is_on_demand = is_known && step.anti_entropy.repair.take_wanted_scrub();
         let may_continue = !is_on_demand && !step.anti_entropy.damage.is_scrub_due();
         let begun = ScrubMemory::read(step.disk()).filter(|memory| may_continue && memory.is_under_way());
         if is_known {
-            step.anti_entropy.scrub.begin();
+            step.anti_entropy.scrubs.report.begin();
             step.chunks_mut().doubt_sums();
         }
         let stage = match begun {
@@ -169,7 +181,7 @@ impl ScrubOp {
         // Restart the scrub from the first row, because a repair on demand needs everything read after its start.
         let may_restart = !matches!(self.stage, Stage::Fingerprints(_) | Stage::AwaitingDisk);
         if may_restart && step.anti_entropy.repair.take_wanted_scrub() {
-            step.anti_entropy.scrub.begin();
+            step.anti_entropy.scrubs.report.begin();
             step.chunks_mut().doubt_sums();
             self.is_on_demand = true;
             self.stage = Stage::first(step);
@@ -216,7 +228,7 @@ impl ScrubOp {
     }
 
     fn check_rows(&mut self, step: &mut AntiEntropyStep<'_>, at: usize, after: Option<Vec<u8>>) -> Progress {
-        if self.is_on_demand && step.anti_entropy.repairing.len() >= REPAIRS_MAX {
+        if self.is_on_demand && step.anti_entropy.key_repairs.room() == 0 {
             return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
         }
         let Some(space) = COMPARED_SPACES.get(at).copied() else {
@@ -246,7 +258,7 @@ impl ScrubOp {
         }
         match step.fingerprints_mut().read_again(space, &segment) {
             Some(true) => {}
-            Some(false) => step.anti_entropy.fingerprints_wrong += 1,
+            Some(false) => step.anti_entropy.scrubs.fingerprints_wrong += 1,
             None => {
                 self.count_damaged(step, 1);
                 if self.is_on_demand {
@@ -258,7 +270,7 @@ impl ScrubOp {
         match space {
             Space::Rows => {
                 let found = check_bodies(step, &segment);
-                step.anti_entropy.scrub.records += found.records;
+                step.anti_entropy.scrubs.report.records += found.records;
                 self.count_damaged(step, found.damaged);
                 pause_ms = pause_ms.max(found.pause_ms());
             }
@@ -282,7 +294,7 @@ impl ScrubOp {
     }
 
     fn count_damaged(&self, step: &mut AntiEntropyStep<'_>, count: u64) {
-        step.anti_entropy.scrub.damaged += count;
+        step.anti_entropy.scrubs.report.damaged += count;
         if self.is_on_demand {
             step.anti_entropy.repair.report.damaged += count;
         }
@@ -356,8 +368,8 @@ impl ScrubOp {
         } else {
             (before.unwrap_or(now)).wait_ms(step.now().wall_ms, step.config().scrub_every_ms)
         };
-        step.anti_entropy.next_scrub_us = Some(step.now().after_ms(wait_ms));
-        step.anti_entropy.scrub.end(step.now().wall_ms);
+        step.anti_entropy.scrubs.next_us = Some(step.now().after_ms(wait_ms));
+        step.anti_entropy.scrubs.report.end(step.now().wall_ms);
         if self.is_on_demand {
             step.anti_entropy.repair.note_scrub_over();
         }
@@ -490,8 +502,8 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
     }
 
     fn own_chunks_scrubbed(&mut self, step: &mut AntiEntropyStep<'_>, found: ScrubFindings) -> Progress {
-        step.anti_entropy.scrub.chunks += found.pieces;
-        step.anti_entropy.scrub.bytes += found.piece_bytes;
+        step.anti_entropy.scrubs.report.chunks += found.pieces;
+        step.anti_entropy.scrubs.report.bytes += found.piece_bytes;
         if self.is_on_demand {
             let repair = &mut step.anti_entropy.repair;
             repair.report.chunks.advance(found.pieces);

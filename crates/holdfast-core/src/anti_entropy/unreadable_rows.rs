@@ -1,7 +1,7 @@
 //! Notes every row that the disk fails to read, whichever code has asked for it (rule R5).
 //!
 //! Many readers skip such a row, or only refuse their request. So the node reaches its disk through [`WatchedStorage`],
-//! and each comparison passes the noted rows on to the repair for their keyspace.
+//! and each turn of the rotation passes the noted rows on to the repair for their keyspace.
 //!
 //! **Invariant**: a row stays noted only until it is written, removed or read successfully, or nothing needs it.
 

@@ -42,6 +42,10 @@ impl Observer {
         self.compared.insert(member);
     }
 
+    pub(crate) fn has_been_up_for(&self, now: Now, member: NodeId, time_ms: u64) -> bool {
+        (self.up_since_us.get(&member)).is_some_and(|since_us| since_us + time_ms * 1_000 <= now.mono_us)
+    }
+
     /// Whether a member that is up was out of this node's reach so recently that either may still lack writes.
     pub(super) fn has_just_returned(&self, now: Now, member: NodeId) -> bool {
         let since_us = self.up_since_us.get(&member);

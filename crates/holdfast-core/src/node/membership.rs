@@ -30,7 +30,7 @@ impl Node {
     pub fn not_caught_up(&self) -> Vec<NodeId> {
         let members = self.config.layout.members().iter().map(|member| member.id);
         let (mut up, down): (Vec<_>, Vec<_>) = members.partition(|member| self.is_up(*member));
-        up.retain(|member| *member != self.config.node && !self.anti_entropy.has_caught_up_with(*member));
+        up.retain(|member| *member != self.config.node && !self.anti_entropy.comparisons.has_caught_up_with(*member));
         [up, down].concat()
     }
 

@@ -57,7 +57,7 @@ use operations::Operations;
 pub use crate::coordinators::round::RoundStats;
 pub use crate::layout_change::{AutopilotObstacle, MoveStats};
 pub use crate::replica::disk::guarantor::Guarantor;
-pub use crate::replica::disk::refill::{RefillStatus, RefillWaits, rows_after_rollback};
+pub use crate::replica::disk::refill::{RefillStatus, rows_after_rollback};
 pub use crate::replica::hints::index::Owed;
 pub use crate::replica::layouts::{HandoverStage, stored_layout};
 pub use crate::replica::old_records::OldRecords;

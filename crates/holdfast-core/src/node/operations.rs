@@ -11,7 +11,6 @@ use super::stragglers::Stragglers;
 use crate::anti_entropy::AntiEntropyLayer;
 use crate::anti_entropy::damaged_uploads::UploadRepairOp;
 use crate::anti_entropy::read_repair::ReadRepairOp;
-use crate::anti_entropy::scrub::ScrubOp;
 use crate::bodies::strays::StraysOp;
 use crate::coordinators::CoordinatorLayer;
 use crate::coordinators::upload::UploadOp;
@@ -333,10 +332,7 @@ impl NodeDispatch<'_> {
         OwedRemovalsOp::spawn_if_due(self.step.anti_entropy_mut().gc_mut());
         SweepOp::spawn_if_due(self.step.anti_entropy_mut().gc_mut());
         StraysOp::spawn_if_due(self.step.replica_mut());
-        ScrubOp::spawn_if_due(self.step.anti_entropy_mut());
-        self.step.anti_entropy_mut().compare_if_due();
-        self.step.anti_entropy_mut().judge_lasting_damage();
-        self.step.anti_entropy_mut().repair_registry_if_due();
+        self.step.anti_entropy_mut().begin_due_work();
         self.step.fingerprints_mut().cut_grown();
         self.step.coordinators_mut().finish_overdue_rounds();
         self.step.acceptor_mut().expire_receipts_if_due();
@@ -346,6 +342,7 @@ impl NodeDispatch<'_> {
         HalfSurveyOp::spawn_if_due(&mut self.step);
         loop {
             self.follow_up();
+            self.step.anti_entropy_mut().begin_due_comparisons();
             if let Some(op) = self.next_spawned() {
                 let running = Running {
                     op,

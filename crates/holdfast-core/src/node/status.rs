@@ -10,12 +10,13 @@ use crate::layout::Half;
 use crate::node::RoundStats;
 use crate::registry::Registry;
 use crate::registry_history::{RegistryDigest, RegistryHistory};
-use crate::replica::disk::refill::{RefillStatus, RefillWaits};
+use crate::replica::disk::refill::RefillStatus;
 use crate::replica::hints::index::Owed;
 use crate::replica::parts::{Parts, ReplicaStep};
+use crate::types::comparison::{ComparisonState, WantedComparison};
 use crate::types::erasure::PieceStats;
 use crate::types::garbage::GarbageStats;
-use crate::types::ids::{ActorId, SYSTEM_BUCKET};
+use crate::types::ids::{ActorId, NodeId, SYSTEM_BUCKET};
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::repair::RepairReport;
@@ -35,7 +36,7 @@ impl Node {
             self.next_sweep_us(),
             self.next_scrub_us(),
             self.next_compare_us(),
-            self.anti_entropy.next_registry_repair_us(),
+            self.anti_entropy.next_registry_repair_us,
             self.replica
                 .acceptor()
                 .next_us()
@@ -69,18 +70,15 @@ impl Node {
     /// When the next scrub begins.
     #[must_use]
     pub fn next_scrub_us(&self) -> Option<u64> {
-        self.anti_entropy.next_scrub_us()
+        self.anti_entropy.scrubs.next_us
     }
 
     /// When the next comparison with a member begins.
     #[must_use]
     pub fn next_compare_us(&self) -> Option<u64> {
         let after_last_body_us = self.replica.garbage().next_comparison_us();
-        self.anti_entropy
-            .next_compare_us()
-            .into_iter()
-            .chain(after_last_body_us)
-            .min()
+        let scheduled_us = self.anti_entropy.comparisons.next_us();
+        scheduled_us.into_iter().chain(after_last_body_us).min()
     }
 
     /// When the next operation is to be woken. `None`: the node is idle, apart from gossip.
@@ -222,12 +220,16 @@ impl Node {
         self.replica.disk().refill_status()
     }
 
+    /// A member whose comparison this node's refill of pieces still needs, preferably one that is down (rule E8).
     #[must_use]
-    pub const fn refill_waits(&self) -> RefillWaits {
-        RefillWaits {
-            awaited: self.replica.chunks().pieces().refill_awaits,
-            blocker: self.anti_entropy.refill_blocker(),
-        }
+    pub const fn refill_awaits(&self) -> Option<NodeId> {
+        self.replica.chunks().pieces().refill_awaits
+    }
+
+    /// The comparisons that this node wants with the members that are up (rule A1).
+    #[must_use]
+    pub fn comparisons(&self, now: Now) -> Vec<(WantedComparison, ComparisonState)> {
+        self.anti_entropy.comparisons.wanted(now)
     }
 
     /// The half of a single machine that serves reads, if the other half is down (rule T5).

@@ -160,6 +160,14 @@ impl Layouts<'_> {
         self.layout().has_conversion_step() && self.state.handover != HandoverStage::Done
     }
 
+    /// Whether comparisons must leave all chunks to the handover, or every home would send a new home what the handover
+    /// is sending. A conversion takes weeks, so it pauses comparisons only in the partitions of its step (rule E9).
+    pub(crate) fn is_handing_over_chunks(&self) -> bool {
+        let layout = self.layout();
+        let is_only_converting = layout.handles_pieces() && !layout.is_moving_chunks();
+        !layout.is_joint() && !is_only_converting && self.state.handover != HandoverStage::Done
+    }
+
     /// Whether the handover may have left rows of which this node is no home. A damaged block hides the rest of its
     /// partition from scans, but reads by key still find those rows until all rows are set aside (rule R3).
     pub(crate) fn may_have_missed_rows(&self) -> bool {

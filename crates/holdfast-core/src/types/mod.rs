@@ -5,7 +5,7 @@
 //! Objects: `ids`, `request_id`, `dot_text`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
 //! `version`, `lock`, `amendment`. Replication:
 //! `quorum`, `paxos`, `fingerprint`, `garbage`. Erasure coding: `erasure`, `coding`. Members: `member`, `announcement`, `old_copy`, `damage`. Reports to operators:
-//! `event`, `invariant`, `repair`, `scrub`. The environment: `storage`, `disk_class`, `time`, `backoff`, `random`. `codec` has the primitives of
+//! `event`, `invariant`, `comparison`, `repair`, `scrub`. The environment: `storage`, `disk_class`, `time`, `backoff`, `random`. `codec` has the primitives of
 //! all formats, `shared_map` the registry's maps, and `planted` the faults that the simulator must catch.
 
 pub mod amendment;
@@ -14,6 +14,7 @@ pub mod backoff;
 pub mod bucket;
 pub mod codec;
 pub mod coding;
+pub mod comparison;
 pub mod condition;
 pub mod content;
 pub mod context;

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Weak;
 use std::time::Duration;
 
-use holdfast_core::node::{Input, OldRecords, RefillStatus, RefillWaits};
+use holdfast_core::node::{Input, OldRecords, RefillStatus};
+use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::old_copy::{OldRecordsCursor, ROLLED_BACK_KEY};
 use holdfast_core::types::storage::Space;
 use holdfast_store::salvage::OldStore;
@@ -38,8 +39,8 @@ impl RunningNode {
     }
 
     #[must_use]
-    pub fn refill_waits(&self) -> RefillWaits {
-        self.inner.lock_core().node.refill_waits()
+    pub fn refill_awaits(&self) -> Option<NodeId> {
+        self.inner.lock_core().node.refill_awaits()
     }
 
     /// Ends this member's refill as soon as it is stuck. A member that is not refilling ignores that.

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use holdfast_core::layout::CodeFacts;
-use holdfast_core::node::{NodeLoad, RefillStatus, RefillWaits, SizeSample};
+use holdfast_core::node::{NodeLoad, RefillStatus, SizeSample};
+use holdfast_core::types::comparison::{ComparisonState, WantedComparison};
 use holdfast_core::types::ids::NodeId;
 use holdfast_node::runtime::{ReturningNode, RunningNode, SetAsideRows};
 use holdfast_store::{Statistics, StoreFailure};
@@ -65,8 +66,12 @@ impl<'a> NodeRuntime<'a> {
         self.0.refill_status()
     }
 
-    pub fn refill_waits(self) -> RefillWaits {
-        self.0.refill_waits()
+    pub fn refill_awaits(self) -> Option<NodeId> {
+        self.0.refill_awaits()
+    }
+
+    pub fn comparisons(self) -> Vec<(WantedComparison, ComparisonState)> {
+        self.0.comparisons()
     }
 
     /// Ends this node's stuck refill without the unreachable data. Another member may have authorised that.

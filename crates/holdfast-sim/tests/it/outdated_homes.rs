@@ -262,6 +262,20 @@ fn a_home_is_not_believed_if_no_member_ran_during_its_absence() {
     });
 }
 
+/// The comparison finds the key that A lacks, but cannot repair it.
+#[test]
+fn a_comparison_whose_repair_has_failed_makes_no_observer() {
+    must_hold(five_nodes(None), |cluster, [a, b, c, d, e]| {
+        [a, d, e].into_iter().for_each(|node| cluster.isolate(node));
+        must_put(cluster, 1, b, sloppy_value("new", 2));
+        cluster.isolate(b);
+        cluster.loses = |_, _, message| matches!(message, Message::Write(_) | Message::Read { to_merge: true, .. });
+        start(cluster, &[a, d, e], &[c]);
+        cluster.stop(c);
+        all_show(cluster, &[a, d, e], UNAVAILABLE)
+    });
+}
+
 #[test]
 fn a_minority_reads_only_what_it_has_written() {
     holds_only_without(Planted::OutdatedHomeBelieved, five_nodes, |cluster, [a, b, c, d, e]| {

@@ -8,6 +8,7 @@ use holdfast_core::config::{COLLECTION_PARTS_MAX, DEAD_WAIT_MS, LIVES_KEPT, MESS
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, Member};
 use holdfast_core::node::{EndCause, Input, Node, OldRecords};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
+use holdfast_core::types::comparison::{ComparisonReason, ComparisonState};
 use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::event::ClusterEvent;
@@ -167,6 +168,8 @@ pub(crate) struct SmallCluster {
     pub(crate) asked_for_pieces: Vec<usize>,
     /// Whether all requests for a comparison are lost.
     pub(crate) loses_comparisons: bool,
+    /// Whether all gossip is lost.
+    pub(crate) loses_datagrams: bool,
     /// Bytes of all messages that were delivered. `None`: they are not counted.
     pub(crate) sent_bytes: Option<usize>,
     /// The nodes whose disks take time. All other disks answer at once.
@@ -249,6 +252,7 @@ impl SmallCluster {
             held_codings: None,
             asked_for_pieces: Vec::new(),
             loses_comparisons: false,
+            loses_datagrams: false,
             sent_bytes: None,
             hard_disks: BTreeMap::new(),
             latency_us: |_, _| 0,
@@ -285,6 +289,13 @@ impl SmallCluster {
     pub(crate) fn wrong_fingerprints(&mut self, at: usize) -> u64 {
         let (node, store) = &mut self.nodes[at];
         node.count_wrong_fingerprints(self.now, store).expect("readable")
+    }
+
+    /// How far a node's comparison with another has come, if it wants one for this reason. Records come first.
+    pub(crate) fn comparison(&self, at: usize, other: usize, reason: ComparisonReason) -> Option<ComparisonState> {
+        let mut all = self.nodes[at].0.comparisons(self.now).into_iter();
+        let found = all.find(|(wanted, _)| (wanted.member, wanted.reason) == (node_at(other), reason));
+        found.map(|(_, state)| state)
     }
 
     /// Cuts the links between two nodes, and tells both.
@@ -692,6 +703,7 @@ impl SmallCluster {
                         let page = OldRecords::read(&self.old_copies[&at][cursor.copy_index], &cursor);
                         (node_at(at), Input::OldRecords(page.ok().map(Box::new)))
                     }
+                    Effect::Datagram(..) if self.loses_datagrams => continue,
                     Effect::Datagram(to, bytes) => (to, Input::Datagram(node_at(at), bytes)),
                     Effect::Answer(_, answer) => {
                         self.answers.push(answer);

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use holdfast_core::types::comparison::{ComparisonObstacle, ComparisonState};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_node::clock::unix_ms;
@@ -314,7 +315,7 @@ impl WatchState {
             .running()
             .map(|running| running.refill_status())
             .unwrap_or_default();
-        let waits = node.running().map(|running| running.refill_waits()).unwrap_or_default();
+        let comparisons = node.running().map(NodeRuntime::comparisons).unwrap_or_default();
         let is_refilling = refill.is_stuck || own.is_some_and(|own| view.trust_of(own) == Some(Trust::Filling));
         let set_aside = node.running().and_then(NodeRuntime::set_aside_rows);
         let set_aside = set_aside.filter(|rows| rows.is_unsalvaged || refill.is_rolled_back);
@@ -340,8 +341,11 @@ impl WatchState {
             // A member that still refills marks its rows early, but they cannot be salvaged yet.
             is_unsalvaged: set_aside.is_some() && !refill.is_rolled_back,
             old_copy: set_aside.map(|rows| rows.path.to_string_lossy().into_owned()),
-            refill_awaits: waits.awaited.map(|id| id.0),
-            refill_blocker: waits.blocker.map(|id| id.0),
+            refill_awaits: node.running().and_then(NodeRuntime::refill_awaits).map(|id| id.0),
+            refill_blocker: comparisons.iter().find_map(|(_, state)| match state {
+                ComparisonState::Blocked(ComparisonObstacle::Deliveries(holder)) => Some(holder.0),
+                _ => None,
+            }),
             idle_list: hash_of(&self.own_idle_disks()),
             moves: Some(moves),
             pieces,

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use crate::anti_entropy::AntiEntropyStep;
 use crate::anti_entropy::compare::CompareOp;
 use crate::anti_entropy::compare::answer::shared_range;
-use crate::anti_entropy::read_repair::REPAIRS_MAX;
+use crate::anti_entropy::read_repair::RepairWaiter;
 use crate::bodies::compare::shared_chunks;
 use crate::bodies::piece_handover::{CHUNKS_MAX, PieceHandover, Scope};
 use crate::bodies::placement::Placement;
@@ -152,7 +152,7 @@ impl CompareOp {
         step.anti_entropy
             .repair
             .note_differences(found + only_there.count() as u64);
-        step.anti_entropy.differences += found;
+        step.anti_entropy.comparisons.differences += found;
     }
 
     /// Records which of the peer's rows this node lacks. During a refill, such rows keep this node abstaining (rule
@@ -242,21 +242,17 @@ impl CompareOp {
                 Task::Repair(place) => {
                     self.sought.retain(|_| place.bucket != SYSTEM_BUCKET);
                     // A repair that began before the first request may have read older copies, so another must follow.
-                    let repairing = &step.anti_entropy.repairing;
+                    let repairs = &step.anti_entropy.key_repairs;
                     let asked_us = self.first_asked_us.unwrap_or(self.begun_us);
-                    let has_older_repair = repairing.get(&place).is_some_and(|begun_us| *begun_us <= asked_us);
-                    if has_older_repair || repairing.len() >= REPAIRS_MAX {
+                    let has_older_repair = repairs.begun_us(&place).is_some_and(|begun_us| begun_us <= asked_us);
+                    if has_older_repair || repairs.room() == 0 {
                         self.tasks.push_front(Task::Repair(place));
                         return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
                     }
                     step.repair_tracked(&place);
-                    if step.is_being_repaired(&place) {
-                        step.anti_entropy.seen_siblings.key_repair_begun(self.peer, &place);
-                        step.anti_entropy.catch_up.key_repair_begun(self.peer, place);
-                    } else {
-                        step.anti_entropy.seen_siblings.fail(self.peer);
-                        step.anti_entropy.catch_up.comparison_ended(self.peer, false);
-                    }
+                    step.anti_entropy
+                        .key_repairs
+                        .track(&place, RepairWaiter::Comparison(self.peer));
                 }
                 Task::PushMultipart(space, key) => {
                     self.push_multipart(step, space, key);

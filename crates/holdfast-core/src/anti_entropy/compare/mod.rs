@@ -1,5 +1,5 @@
-//! Anti-entropy (rule A1): one comparison between this node and one member, of everything that both
-//! should hold. What differs is repaired.
+//! One comparison between this node and one member, of either the records or the chunks that both should hold (rule
+//! A1). What differs is repaired.
 //!
 //! A range with equal fingerprints costs one question. A range that differs is split until its rows
 //! can be listed. Records that differ are merged on all homes. Rows of uploads and chunks that the
@@ -7,7 +7,7 @@
 //! A coded chunk is only named, and the member makes its piece (rule E5).
 //!
 //! A comparison is background work: it has one question in flight, a limited number of repairs, and
-//! sends one chunk at a time.
+//! sends one chunk at a time. It waits for the repairs of its keys, and then ends with one [`Outcome`].
 
 pub(crate) mod answer;
 mod chunk_ranges;
@@ -21,24 +21,23 @@ use bytes::Bytes;
 use crate::anti_entropy::compare::answer::{
     in_groups, load_for_pieces, load_for_range, shared_fingerprint, shared_pieces, shared_range,
 };
-use crate::anti_entropy::compare::differences::{Task, task_for_own};
+use crate::anti_entropy::compare::differences::{REPAIR_WAIT_MS, Task, task_for_own};
+use crate::anti_entropy::comparisons::proofs::{Coverage, Outcome};
+use crate::anti_entropy::read_repair::RepairWaiter;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
-use crate::bodies::compare::is_refilling;
 use crate::bodies::piece_handover::PieceHandover;
 use crate::bodies::push::PushChunk;
 use crate::replica::disk::trust::MissingRow;
-use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
+use crate::types::comparison::ComparedData;
 use crate::types::fingerprint::{Fingerprint, KeyRange};
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{BucketId, NodeId};
-use crate::types::member::facts::Trust;
 use crate::types::storage::{ReadError, Space};
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, Message, MultipartRange, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
-use crate::wire::piece_message::PieceRequest;
 
 /// A comparison's pause after a range that needs no request, in milliseconds, so that other work gets its turn.
 const PAUSE_MS: u64 = 1;
@@ -46,24 +45,14 @@ const PAUSE_MS: u64 = 1;
 /// Pause before a node is asked again that has not read its own disk yet, in milliseconds.
 const NOT_READ_WAIT_MS: u64 = 500;
 
-/// A comparison resends an unanswered request this often before it gives up. The next comparison begins soon.
+/// A comparison resends an unanswered request this often before it gives up.
 const ATTEMPTS_MAX: u32 = 20;
-
-/// I/O errors leave this many comparisons in a row incomplete. A bad sector gives the same error for ever, so later
-/// ones no longer prolong a refill. This disk then counts as damaged instead (rules E8, T1).
-const FAILED_COMPARISONS_MAX: u8 = 3;
 
 /// A comparison splits a range with more local rows than this before listing it, because a peer that has lost its disk
 /// lacks all of them.
 const LISTED_ROWS_MAX: u64 = 4_096;
 
-/// Chunks are compared only in every tenth comparison with a member, because each chunk in transit shows as a
-/// difference. They are also compared after an absence and during a refill. In between, a reader finds a missing chunk
-/// on another node.
-const CHUNKS_EVERY: u8 = 10;
-
-/// What a comparison covers, in order. Records come before chunks: a reader asks the whole preference list for a chunk
-/// that it knows of, but cannot ask for a key that it has never heard of.
+/// What comparisons cover, in order. One of records has all stages but the last, and one of chunks has only that.
 pub(crate) const STAGES: [ComparisonSubject; 4] = [
     ComparisonSubject::Rows(Space::Rows),
     ComparisonSubject::Rows(Space::Uploads),
@@ -74,6 +63,7 @@ pub(crate) const STAGES: [ComparisonSubject; 4] = [
 pub(crate) struct CompareOp {
     id: OpId,
     peer: NodeId,
+    data: ComparedData,
     stage: usize,
     /// The next partition whose chunks have not been compared.
     partition: u16,
@@ -83,6 +73,8 @@ pub(crate) struct CompareOp {
     asked: (KeyRange, Fingerprint),
     /// The peer has yet to answer whether all siblings that it holds are in its records (rule X1).
     awaits_comparable: bool,
+    /// When the peer confirmed that, in Unix milliseconds.
+    siblings_as_of_ms: Option<u64>,
     /// The peer has not answered the last comparison request yet.
     awaits_reply: bool,
     tasks: VecDeque<Task>,
@@ -118,28 +110,24 @@ pub(crate) struct CompareOp {
     has_corrupt_index: bool,
     /// The member's disk is full, so it is sent no more copies. A repair on demand goes on to list what it lacks.
     is_peer_full: bool,
-    /// Hints or strays were undelivered at the start, so this comparison cannot complete a refill (rule E8).
-    precedes_deliveries: bool,
-    /// A conversion was running and the peer was not known to be refilling at the start, so the comparison may skip the
-    /// partitions that are being converted (rule E9).
-    may_skip_step: bool,
 }
 
 impl CompareOp {
-    /// Begins a comparison with a member, unless one is running.
-    pub(crate) fn spawn(step: &mut AntiEntropyStep<'_>, peer: NodeId) {
-        if !step.anti_entropy.comparing.insert(peer) {
-            return;
-        }
-        step.anti_entropy.catch_up.comparison_begun(peer);
+    pub(super) fn spawn(step: &mut AntiEntropyStep<'_>, peer: NodeId, data: ComparedData) {
+        let (stage, pending) = match data {
+            ComparedData::Records => (0, alloc::vec![(KeyRange::default(), None)]),
+            ComparedData::Chunks => (STAGES.len() - 1, Vec::new()),
+        };
         let op = Self {
             id: step.new_op(),
             peer,
-            stage: 0,
+            data,
+            stage,
             partition: 0,
-            pending: alloc::vec![(KeyRange::default(), None)],
+            pending,
             asked: Default::default(),
             awaits_comparable: false,
+            siblings_as_of_ms: None,
             awaits_reply: false,
             tasks: VecDeque::new(),
             pushing: None,
@@ -156,20 +144,20 @@ impl CompareOp {
             failed_reads: 0,
             has_corrupt_index: false,
             is_peer_full: false,
-            precedes_deliveries: step.anti_entropy.deliveries.are_awaited(step.replica(), peer),
-            may_skip_step: step.layout().is_converting() && !is_refilling(step.replica(), peer),
         };
         step.spawned.push(Box::new(op));
     }
 
+    /// The subject of the present stage, or `None` after the last one.
     fn what(&self) -> Option<ComparisonSubject> {
-        STAGES.get(self.stage).copied()
+        let what = STAGES.get(self.stage).copied();
+        what.filter(|what| self.data == ComparedData::Chunks || *what != ComparisonSubject::Chunks)
     }
 
     /// Compares the next range: sends its fingerprint to the peer, unless the two are known to be equal.
     fn next(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         let Some(what) = self.what() else {
-            return self.finish(step);
+            return self.await_repairs(step);
         };
         let Some((range, theirs)) = self.pending.pop() else {
             return self.next_partitions(step);
@@ -187,7 +175,7 @@ impl CompareOp {
         let partitions = step.layout().partition_count() as u64;
         step.anti_entropy
             .repair
-            .comparison_reached(self.peer, self.stage, &range.from, partitions);
+            .comparison_reached(self.peer, self.data, self.stage, &range.from, partitions);
         let own = match shared_fingerprint(step.replica_mut(), self.peer, what, &range) {
             Ok(own) => own,
             Err(Refusal::NotReadYet) => {
@@ -252,47 +240,17 @@ impl CompareOp {
 
     /// Continues with the next partitions of chunks, or with the next stage. Each stage of rows is a single range.
     fn next_partitions(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        let partitions = step.layout().partition_count() as u16;
-        if self.what() != Some(ComparisonSubject::Chunks) || self.partition >= partitions || !self.are_chunks_due(step)
-        {
+        let is_left = self.partition < step.layout().partition_count() as u16;
+        if self.data == ComparedData::Chunks && is_left {
+            if !step.layouts().is_handing_over_chunks() {
+                return self.next_chunk_range(step);
+            }
             // A stray row restarts the handover, which can end a comparison of chunks before its last partition.
-            self.is_partial |=
-                self.what() == Some(ComparisonSubject::Chunks) && (1..partitions).contains(&self.partition);
-            if !self.is_partial {
-                step.anti_entropy.catch_up.records_compared(self.peer);
-                step.note_equal_records();
-            }
-            for id in core::mem::take(&mut self.sought) {
-                let is_sound = step.disk().trust_of(self.peer) == Some(Trust::Sound);
-                step.buckets_mut().note_unknown_to(self.peer, is_sound, id);
-            }
-            self.stage += 1;
-            if self.what() == Some(ComparisonSubject::Chunks) && !self.is_partial && self.missing.is_some() {
-                step.anti_entropy.seen_siblings.rows_compared(self.peer);
-                step.note_seen_siblings();
-            }
-            if self.what().is_some_and(|what| what != ComparisonSubject::Chunks) {
-                self.pending.push((KeyRange::default(), None));
-            }
-            return self.next(step);
+            self.is_partial |= self.partition > 0;
         }
-        self.next_chunk_range(step)
-    }
-
-    fn are_chunks_due(&self, step: &AntiEntropyStep<'_>) -> bool {
-        // Skip chunks during a handover, or every home would send a new home the chunks that the handover is sending. A
-        // conversion takes weeks, so it pauses comparisons only in the partitions of its step (rule E9).
-        let layout = step.layout();
-        let is_only_converting = layout.handles_pieces() && !layout.is_moving_chunks();
-        if !layout.is_joint() && !is_only_converting && step.layouts().handover() != HandoverStage::Done {
-            return false;
-        }
-        let times = step.anti_entropy.compared_without_chunks.get(&self.peer);
-        self.partition > 0
-            || step.anti_entropy.repair.is_comparing(self.peer)
-            || is_refilling(step.replica(), self.peer)
-            || step.anti_entropy.unserved.contains(&self.peer)
-            || times.is_none_or(|times| *times >= CHUNKS_EVERY - 1)
+        self.stage += 1;
+        self.pending.extend(self.what().map(|_| (KeyRange::default(), None)));
+        self.next(step)
     }
 
     fn take_answer(&mut self, step: &mut AntiEntropyStep<'_>, result: Result<Comparison, Refusal>) -> Progress {
@@ -403,56 +361,35 @@ impl CompareOp {
         self.pending.extend(pending.into_iter().rev());
     }
 
-    /// Schedules a repeat of a comparison that met I/O errors or, if they last, marks this disk as damaged (rule E8).
-    /// Returns whether the comparison met no error.
-    fn record_read_errors(&mut self, step: &mut AntiEntropyStep<'_>) -> bool {
-        let mut is_lasting = self.has_corrupt_index;
-        if self.failed_reads > 0 {
-            let times = step.anti_entropy.failed_comparisons.entry(self.peer).or_default();
-            if *times < FAILED_COMPARISONS_MAX {
-                *times += 1;
-                self.is_partial = true;
-                step.anti_entropy.unreported.insert(self.peer);
-            } else {
-                is_lasting = true;
-            }
+    fn await_repairs(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        let waiter = RepairWaiter::Comparison(self.peer);
+        if self.data == ComparedData::Records && step.anti_entropy.key_repairs.is_awaited_by(waiter) {
+            return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
         }
-        if is_lasting {
-            step.anti_entropy.unserved.insert(self.peer);
-        }
-        self.failed_reads == 0 && !self.has_corrupt_index
+        self.finish(step)
     }
 
     fn finish(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        step.anti_entropy.comparing.remove(&self.peer);
-        step.anti_entropy.seen_siblings.fail(self.peer);
-        let are_rows_compared = !matches!(self.what(), Some(ComparisonSubject::Rows(_)));
-        if are_rows_compared {
-            step.anti_entropy.lasting.rows_compared(self.peer, self.begun_us);
-            if step.disk_mut().compared(self.peer, self.begun_us, self.missing.take()) {
-                step.acceptor_mut().copy_all_from(self.peer);
-            }
-        }
-        let has_read_all = self.record_read_errors(step);
-        let is_complete = self.what().is_none() && !self.is_partial;
-        if self.partition > 0 && is_complete {
-            if has_read_all {
-                step.anti_entropy.failed_comparisons.remove(&self.peer);
-                step.anti_entropy.unserved.remove(&self.peer);
-            }
-            step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
-            step.anti_entropy.deliveries.chunks_compared(self.peer, self.begun_us);
-            if self.precedes_deliveries || step.anti_entropy.deliveries.are_awaited(step.replica(), self.peer) {
-                step.anti_entropy.unreported.insert(self.peer);
-            } else if !self.may_skip_step {
-                step.ask_about_piece(self.peer, self.id, PieceRequest::Compared);
-                step.anti_entropy.refill_turns.reported_to(self.peer);
-            }
-        } else if let Some(times) = step.anti_entropy.compared_without_chunks.get_mut(&self.peer) {
-            *times = times.saturating_add(1);
-        }
-        step.anti_entropy.repair.comparison_ended(self.peer, is_complete);
-        step.anti_entropy.catch_up.comparison_ended(self.peer, is_complete);
+        let is_of_records = self.data == ComparedData::Records;
+        let coverage = match self.what() {
+            Some(_) => Coverage::Aborted,
+            None if self.is_partial => Coverage::Partial,
+            None if !is_of_records && self.partition == 0 => Coverage::LeftToHandover,
+            None => Coverage::Complete,
+        };
+        let outcome = Outcome {
+            member: self.peer,
+            data: self.data,
+            begun_us: self.begun_us,
+            coverage,
+            are_keys_repaired: is_of_records && step.anti_entropy.key_repairs.end_comparison(self.peer),
+            missing: self.missing.take(),
+            siblings_as_of_ms: self.siblings_as_of_ms,
+            unknown_buckets: core::mem::take(&mut self.sought),
+            has_io_errors: self.failed_reads > 0,
+            has_corrupt_index: self.has_corrupt_index,
+        };
+        step.conclude(outcome);
         Progress::Done
     }
 }
@@ -503,7 +440,7 @@ impl Operation<AntiEntropyLayer> for CompareOp {
     }
 
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        self.awaits_comparable = step.wants_to_see_siblings(self.peer);
+        self.awaits_comparable = self.data == ComparedData::Records && step.wants_to_see_siblings(self.peer);
         if !self.awaits_comparable {
             return self.next(step);
         }
@@ -516,8 +453,7 @@ impl Operation<AntiEntropyLayer> for CompareOp {
         match message {
             Message::GcReply { result, .. } if core::mem::take(&mut self.awaits_comparable) => {
                 if let Ok(GcReply::Comparable(Some(wall_ms))) = result {
-                    let as_of_ms = wall_ms.min(step.now().wall_ms);
-                    step.anti_entropy.seen_siblings.begin(self.peer, as_of_ms);
+                    self.siblings_as_of_ms = Some(wall_ms.min(step.now().wall_ms));
                 }
                 Progress::Until(step.now().mono_us)
             }

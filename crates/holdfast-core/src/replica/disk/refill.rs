@@ -41,15 +41,6 @@ pub struct RefillStatus {
     pub lacks_registry: bool,
 }
 
-/// What the refill of chunks waits for, as far as one member knows (rule E8).
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct RefillWaits {
-    /// A member whose comparison this node's refill still needs, preferably one that is down.
-    pub awaited: Option<NodeId>,
-    /// A member whose hints or strays keep this node's comparisons from counting towards the refill of another.
-    pub blocker: Option<NodeId>,
-}
-
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 enum GivingUp {
     #[default]

@@ -370,6 +370,11 @@ impl Disk<'_> {
         (self.state.trust.answered.get(&node) == Some(&facts.run)).then_some(facts.trust)
     }
 
+    /// Whether gossip about a member that is up describes the process run that has answered over the present connection.
+    pub(crate) fn is_gossip_current(&self, node: NodeId) -> bool {
+        self.trust_of(node).is_some() && !self.state.trust.announcing.contains(&node)
+    }
+
     /// Records for the refill that a comparison with a member has covered all rows. `missing` holds the rows that this
     /// node lacked, or `None` if there were too many or not all are known. Returns whether all intact rows of the member
     /// are here now, so that its acceptor states must be copied next (rule C6).

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use holdfast_core::gossip::MemberView;
 use holdfast_core::layout::Half;
 use holdfast_core::node::{Input, Owed, RoundStats, SizeSample, count_orphans};
+use holdfast_core::types::comparison::{ComparisonState, WantedComparison};
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::wire::request::ObjectCount;
@@ -96,6 +97,13 @@ impl RunningNode {
     pub fn members(&self) -> Vec<MemberView> {
         let now = self.inner.now();
         self.inner.lock_core().node.members(now)
+    }
+
+    /// The comparisons that this node wants with the members that are up.
+    #[must_use]
+    pub fn comparisons(&self) -> Vec<(WantedComparison, ComparisonState)> {
+        let now = self.inner.now();
+        self.inner.lock_core().node.comparisons(now)
     }
 
     /// The members for which [`Self::is_up`] holds. It locks the core once for all of them.

@@ -116,6 +116,22 @@ fn bodies_from_before_and_after_a_departure_are_freed_and_those_around_it_wait()
 }
 
 #[test]
+fn a_comparison_whose_repair_has_failed_frees_no_body() {
+    must_hold(running::<3>(None), |cluster, ()| {
+        cluster.loses = |from, to, message| {
+            [from, to].contains(&2) && matches!(message, Message::Write(_) | Message::Read { to_merge: true, .. })
+        };
+        put_object(cluster, 0, "k", 1);
+        cluster.pass_ms(SPAN_MS);
+        cluster.isolate(2);
+        cluster.pass_ms(SPAN_MS);
+        delete(cluster, 0, "k", 2);
+        free_space(cluster);
+        holds(cluster, 0, 1) && holds(cluster, 1, 1)
+    });
+}
+
+#[test]
 fn a_retried_put_keeps_its_body_for_the_attempt_on_the_absent_member() {
     holds_only_without(Planted::DepartureIgnored, running::<3>, |cluster, ()| {
         write_chunk(cluster, 0, "k", 1);

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use holdfast_core::bodies::placement::chunk_partition;
 use holdfast_core::layout::LayoutEdit;
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::comparison::{ComparisonReason, ComparisonState};
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId};
 use holdfast_core::types::place::Place;
@@ -253,8 +254,14 @@ fn a_failed_catch_up_is_retried_before_the_periodic_comparison() {
     cluster.join(1, 2);
     cluster.pass_ms(10_000);
     assert_eq!(cluster.nodes[0].0.not_caught_up(), [node_at(2)]);
+    let retry = cluster.comparison(0, 2, ComparisonReason::CatchUp);
+    assert!(
+        matches!(retry, Some(ComparisonState::Due { in_ms: 1..=4_000 })),
+        "{retry:?}"
+    );
     cluster.loses = |_, _, _| false;
     cluster.pass_ms(30_000);
+    assert_eq!(cluster.nodes[0].0.comparisons(cluster.now_at(0)), []);
     assert!(cluster.nodes.iter().all(|(node, _)| node.not_caught_up().is_empty()));
     assert_eq!(rows(&cluster, 2, Space::Rows).len(), 10);
 }

@@ -1,5 +1,6 @@
 //! A refill waits for the hints whose other copy may have been lost, and names their holder (rule E8).
 
+use holdfast_core::types::comparison::{ComparisonObstacle, ComparisonReason, ComparisonState};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
@@ -18,10 +19,15 @@ fn is_delivery(message: &Message) -> bool {
     matches!(message, Message::WriteChunk { .. }) || matches!(piece_request(message), Some(PieceRequest::Make(..)))
 }
 
+fn awaits_deliveries(cluster: &SmallCluster, at: usize, wiped: usize, holder: usize) -> bool {
+    let blocked = ComparisonState::Blocked(ComparisonObstacle::Deliveries(node_at(holder)));
+    cluster.comparison(at, wiped, ComparisonReason::MemberRefill) == Some(blocked)
+}
+
 fn ends(cluster: &mut SmallCluster, wiped: usize) -> bool {
     happens(cluster, 6 * MINUTE_MS, |cluster| {
         let node = &cluster.nodes[wiped].0;
-        node.trust() == Trust::Sound && node.refill_waits().awaited.is_none()
+        node.trust() == Trust::Sound && node.refill_awaits().is_none()
     })
 }
 
@@ -41,7 +47,7 @@ fn a_later_hint_holds_up_only_the_refill_after_a_later_loss() {
 
         cluster.wipe(a, true);
         assert!(!ends(cluster, a));
-        assert_eq!(cluster.nodes[b].0.refill_waits().blocker, Some(node_at(stand_in)));
+        assert!(awaits_deliveries(cluster, b, a, stand_in));
         cluster.join(stand_in, c);
         assert!(ends(cluster, a));
         has_ended
@@ -64,12 +70,10 @@ fn a_hint_counts_although_its_holder_was_away_after_the_loss() {
             cluster.join(one, other);
         }
         cluster.pass_ms(3 * MINUTE_MS);
-        assert_eq!(cluster.nodes[a].0.refill_waits().awaited, Some(node_at(stand_in)));
+        assert_eq!(cluster.nodes[a].0.refill_awaits(), Some(node_at(stand_in)));
         [a, b, c].into_iter().for_each(|home| cluster.join(stand_in, home));
         cluster.pass_ms(2 * MINUTE_MS);
         assert!(!survives(cluster, 1));
-        [b, c]
-            .iter()
-            .all(|home| cluster.nodes[*home].0.refill_waits().blocker == Some(node_at(stand_in)))
+        [b, c].iter().all(|home| awaits_deliveries(cluster, *home, a, stand_in))
     });
 }

@@ -1,6 +1,7 @@
 //! Two servers and a witness (rules W1 to W5). Most stories write some large objects, each of one chunk, and end by
 //! looking at which machines hold them.
 
+mod dropped_links;
 mod last_copies;
 mod returned;
 
