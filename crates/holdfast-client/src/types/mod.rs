@@ -20,6 +20,7 @@ pub mod backups;
 pub mod batches;
 pub mod buckets;
 pub mod cluster;
+pub mod comparisons;
 pub mod drive;
 pub mod erasure;
 pub mod events;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::advice::Advice;
 use super::cluster::FindingJson;
+use super::comparisons::PendingComparison;
 use super::drive::Drive;
 use super::status::Success;
 
@@ -22,6 +23,10 @@ pub struct ClusterGuidance {
     pub tips: Vec<String>,
     /// The drive of each member by its id, where the operating system knows it
     pub drives: BTreeMap<String, Drive>,
+    /// The most urgent comparisons that each member still wants. Members before release 0.6.0 report none
+    pub comparisons: Vec<PendingComparison>,
+    /// The number of further comparisons that members want
+    pub comparisons_unlisted: u64,
 }
 
 /// The most urgent cause among the findings, together with its consequences

@@ -12,6 +12,7 @@
 
 mod audit;
 mod backups;
+mod comparisons;
 mod conditions;
 mod conversion;
 mod copies;
@@ -60,6 +61,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use holdfast_client::types::cluster::{HealthVerdict, RefillProgress};
+use holdfast_client::types::comparisons::PendingComparison;
 use holdfast_client::types::drive::Drive;
 use holdfast_client::types::layout::ChangeProgress;
 use holdfast_client::types::protection::Protection;
@@ -80,6 +82,7 @@ use witness::WitnessFigures;
 
 pub(crate) use backups::clear_recorded_backups;
 pub use backups::raise_unrecorded_backup;
+pub(crate) use comparisons::ScheduleReport;
 pub(crate) use diagnosis::HealthDiagnosis;
 pub(crate) use finding::HealthFinding;
 pub use finding::{FindingKind, HealthLevel};
@@ -127,6 +130,9 @@ pub struct HealthSummary {
     pub(crate) idle_disks: Vec<IdleDiskHealth>,
     pub members_are_disks: bool,
     pub change: ChangeProgress,
+    /// The comparisons that members report as wanted, and the number of further ones.
+    pub(crate) comparisons: Vec<PendingComparison>,
+    pub(crate) comparisons_unlisted: u64,
     /// `None` in a cluster without a witness, and at a gateway.
     pub(crate) witness: Option<WitnessFigures>,
     /// The text that says when the last backup began. Empty at a gateway.
@@ -188,6 +194,8 @@ impl HealthSummary {
             idle_disks: Vec::new(),
             members_are_disks: false,
             change: ChangeProgress::default(),
+            comparisons: Vec::new(),
+            comparisons_unlisted: 0,
             witness: None,
             backup_text: String::new(),
             member_tips: Vec::new(),
@@ -305,7 +313,10 @@ impl ClusterHealth<'_> {
         };
         let summary = HealthSummary::new(findings, nodes);
         let diagnosis = self.diagnose(&summary.findings, &idle_disks);
+        let (comparisons, comparisons_unlisted) = self.pending_comparisons();
         let mut summary = HealthSummary {
+            comparisons,
+            comparisons_unlisted,
             protection: Some(self.protection().clone()),
             losses: self.losses(),
             shared_drives: self.shared_drives(),

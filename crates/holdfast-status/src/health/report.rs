@@ -10,6 +10,7 @@ use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::conditions::RaisedCondition;
 use serde::{Deserialize, Serialize};
 
+use super::comparisons::ScheduleReport;
 use crate::wording::bounded_text;
 
 /// The version of this program, which members report to each other.
@@ -117,6 +118,9 @@ pub(crate) struct MemberReport {
     pub(crate) witness_bytes_per_s: Option<u64>,
     /// The ids of the first few peers with which the member has not caught up.
     pub(crate) not_caught_up: Vec<u64>,
+    /// The comparisons that the member wants. Absent while none waits. Release 0.5.0 does not send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) schedule: Option<ScheduleReport>,
     pub(crate) moves: Option<MoveReport>,
     /// What is wrong with the member's pieces. Absent while nothing is.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -127,10 +131,11 @@ pub(crate) struct MemberReport {
 }
 
 impl MemberReport {
-    /// Shortens a report that is too long for a datagram: it drops the drive, cuts a long path and details, then the ends of
-    /// the lists. Returns false if nothing is left to drop.
+    /// Shortens a report that is too long for a datagram: it drops comparisons and the drive, cuts a long path and details,
+    /// then the ends of the lists. Returns false if nothing is left to drop.
     pub(crate) fn shorten(&mut self) -> bool {
-        if self.drive.take().is_some() {
+        let comparison = self.schedule.as_mut().and_then(|schedule| schedule.listed.pop());
+        if comparison.is_some() || self.drive.take().is_some() || self.schedule.take().is_some() {
             return true;
         }
         let longest = self.conditions.values_mut().max_by_key(|one| one.detail.len());

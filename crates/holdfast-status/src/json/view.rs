@@ -94,6 +94,7 @@ fn cluster_status(backend: &Backend, view: &ClusterView, health: &HealthSummary)
         .node()
         .map_or_else(Vec::new, |node| health.tips(&node.layout()));
     guidance.drives = drives.collect();
+    (guidance.comparisons, guidance.comparisons_unlisted) = (health.comparisons.clone(), health.comparisons_unlisted);
     ClusterStatus {
         state: cluster_json(backend, view, health),
         guidance,

@@ -22,8 +22,8 @@ use super::move_meter::MoveMeter;
 use super::piece_meter::PieceMeter;
 use crate::disk_reading::READ_WITHIN;
 use crate::health::{
-    ClusterHealth, DamageReport, HealthSummary, MemberReport, VERSION, clear_recorded_backups, raise_garbage_backlog,
-    raise_losses, raise_refused_deletions, raise_stalled_disk, raise_unreachable,
+    ClusterHealth, DamageReport, HealthSummary, MemberReport, ScheduleReport, VERSION, clear_recorded_backups,
+    raise_garbage_backlog, raise_losses, raise_refused_deletions, raise_stalled_disk, raise_unreachable,
 };
 use crate::layout_change::named_buckets;
 use crate::stats::most_owed;
@@ -346,6 +346,7 @@ impl WatchState {
                 ComparisonState::Blocked(ComparisonObstacle::Deliveries(holder)) => Some(holder.0),
                 _ => None,
             }),
+            schedule: ScheduleReport::of(comparisons),
             idle_list: hash_of(&self.own_idle_disks()),
             moves: Some(moves),
             pieces,

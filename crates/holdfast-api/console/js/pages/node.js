@@ -112,6 +112,7 @@ function aboutOf(one) {
     : "–";
   const own = one.self ? live.view.checked : null;
   const scrub = own?.scrub;
+  const comparisons = (live.view.comparisons ?? []).filter((wanted) => wanted.node === one.id);
   const path = one.path ?? idleOf(one)?.path;
   const ahead = one.self ? (live.view.clock_off_ms ?? 0) : one.clock_ahead_ms;
   return facts([
@@ -133,6 +134,7 @@ function aboutOf(one) {
     ["Refused by overload", stats && count(stats.refused)],
     [`Queued for slow ${memberNoun()}s`, stats && count(stats.for_slow_members)],
     ["Data complete", told && { sound: "yes", unvouched: "not yet confirmed by others", filling: "no, being copied back" }[told.soundness]],
+    ["Comparisons", comparisons.length ? comparisons.map((wanted) => h("div", {}, wanted.message)) : null],
     ["Last full disk check", scrub && (scrub.running ? "running" : scrub.ended_ms ? when(scrub.ended_ms) : "none since its start")],
     ["Damaged copies found", scrub && count(scrub.damaged)],
     ["Repaired since start", own && `${count(own.records_repaired)} records, ${count(own.chunks_repaired)} chunks`],

@@ -1,4 +1,4 @@
-//! `cluster status`: three lines on what broke, or with `--details` every finding and disk.
+//! `cluster status`: three lines on what broke, or with `--details` every finding, waiting comparison and disk.
 
 use std::collections::BTreeSet;
 
@@ -12,6 +12,9 @@ use holdfast_terminal::print::{Printer, escape_control};
 use serde_json::json;
 
 use crate::commands::cluster::disk_table::disk_table;
+
+/// Limits the comparisons in the details, because every member of a large cluster wants some after a start.
+const COMPARISONS_MAX: usize = 20;
 
 /// Prints the health that the node reports. Computing it here could contradict the console and the alerts.
 pub(super) async fn run(rest: &RestArgs, details: bool, json: bool) -> Result<(), Failure> {
@@ -41,7 +44,8 @@ pub(super) fn print(
             "unsafe_no_sync": field!(cluster.unsafe_no_sync).json(), "forgetting": field!(cluster.forgetting).json(),
             "backup": field!(cluster.backup).json(), "diagnosis": cluster.json()["diagnosis"],
             "tips": cluster.json()["tips"], "drives": cluster.json()["drives"],
-            "protection": cluster.json()["protection"],
+            "protection": cluster.json()["protection"], "comparisons": cluster.json()["comparisons"],
+            "comparisons_unlisted": cluster.json()["comparisons_unlisted"],
         });
         if cluster.members_are_disks || !cluster.idle_disks.is_empty() {
             for name in ["members_are_disks", "idle_disks", "tolerance"] {
@@ -116,6 +120,9 @@ pub(super) fn status_text(cluster: &RestAnswer<ClusterJson>, details: bool, acti
     if details || cluster.verdict == HealthVerdict::Ok {
         lines.extend(cluster.backup.as_ref().map(|backup| backup.message.clone()));
     }
+    if details {
+        lines.extend(comparison_lines(&guidance));
+    }
     lines.extend(guidance.tips.iter().map(|tip| format!("Tip: {tip}")));
     let is_shown = |finding: &FindingJson| lines.iter().any(|line| line.contains(&finding.message));
     let has_others = guidance
@@ -147,6 +154,18 @@ fn finding_lines(cluster: &RestAnswer<ClusterJson>) -> Vec<String> {
     lines
 }
 
+fn comparison_lines(guidance: &ClusterGuidance) -> Vec<String> {
+    let shown = guidance.comparisons.iter().take(COMPARISONS_MAX);
+    let mut lines = Vec::from_iter(shown.map(|comparison| format!("- {}", comparison.message)));
+    let hidden_count = (guidance.comparisons.len() - lines.len()) as u64;
+    let further_count = hidden_count.saturating_add(guidance.comparisons_unlisted);
+    lines.extend((further_count > 0).then(|| format!("- {further_count} not shown.")));
+    if !lines.is_empty() {
+        lines.insert(0, "Comparisons:".to_owned());
+    }
+    lines
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -173,6 +192,21 @@ mod tests {
             "Problem: A\\x0aB.\nRisk:    C.\nDo:      D.\nAdd --details for more."
         );
         assert!(status_text(&cluster, true, None).contains("D.\n\nHead.\n- One."));
+    }
+
+    #[test]
+    fn only_the_details_list_comparisons() {
+        let comparison = json!({
+            "node": "1", "member": "2", "data": "chunks", "reason": "catch_up", "state": "running", "message": "One.",
+        });
+        let answer =
+            json!({ "headline": "Head.", "diagnosis": null, "comparisons": [comparison], "comparisons_unlisted": 2 });
+        let cluster = RestAnswer::from_json(answer).expect("readable");
+        assert_eq!(status_text(&cluster, false, None), "Head.");
+        assert_eq!(
+            status_text(&cluster, true, None),
+            "Head.\nComparisons:\n- One.\n- 2 not shown."
+        );
     }
 
     #[test]
