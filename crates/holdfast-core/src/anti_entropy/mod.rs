@@ -1,26 +1,25 @@
 //! Anti-entropy: finds and repairs what differs between the homes of a key (rules A1, A2, H3;
 //! Dynamo §4.6, §4.7).
 //!
-//! [`hinted_handoff`] delivers what a home missed while it was away. [`compare`] finds the keys
-//! that differ between two nodes, and [`read_repair`] makes all copies of a key equal. [`scrub`]
-//! finds damage on this node's disk, and [`chunk_repair`] replaces damaged chunks. `unreadable_rows` notes
-//! the damage that any other read meets. `known_damage` says whether this disk counts as damaged, and `lasting_damage` when its rows are set aside.
+//! [`read_repair`] makes all copies of a key equal, and [`hinted_handoff`] delivers what a home missed while it was away.
+//! [`damage`] finds and repairs what this disk cannot read. [`comparisons`] find what differs between two nodes, and
+//! [`on_demand`] runs all of that for an operator.
+//!
+//! Each part owns its fields of [`AntiEntropy`], and this file passes the node's events on to the parts. One flow runs
+//! against the layers: while a repair on demand is running, the parts below it report to its [`RepairProgress`].
 
-pub(crate) mod chunk_repair;
-pub(crate) mod compare;
-mod comparisons;
-pub(crate) mod damaged_hints;
-pub(crate) mod damaged_registry;
-pub(crate) mod damaged_uploads;
-pub(crate) mod hinted_handoff;
-mod known_damage;
-mod lasting_damage;
+// Layer: moving one key or chunk to a home.
+mod hinted_handoff;
 pub(crate) mod read_repair;
-pub(crate) mod repair_all;
-pub(crate) mod repair_progress;
-pub(crate) mod scrub;
-pub(crate) mod scrub_memory;
-pub(crate) mod unreadable_rows;
+
+// Layer: damage on this disk.
+pub(crate) mod damage;
+
+// Layer: comparisons with the other members.
+pub(crate) mod comparisons;
+
+// Layer: the repair that an operator asks for.
+pub(crate) mod on_demand;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -36,15 +35,15 @@ use crate::types::repair::RepairReport;
 use crate::types::scrub::{DiskHealth, RegisterDamage};
 use crate::types::storage::Storage;
 use crate::wire::operation::{Layer, Operation};
-use chunk_repair::{ChunkRepairOp, ChunkRepairs};
 use comparisons::Comparisons;
+use damage::chunk_repair::{ChunkRepairOp, ChunkRepairs};
+use damage::known::KnownDamage;
+use damage::lasting::LastingDamage;
+use damage::scrub::{ScrubOp, Scrubs};
+use damage::unreadable_rows::UnreadableRows;
 use hinted_handoff::Handoffs;
-use known_damage::KnownDamage;
-use lasting_damage::LastingDamage;
+use on_demand::progress::RepairProgress;
 use read_repair::KeyRepairs;
-use repair_progress::RepairProgress;
-use scrub::{ScrubOp, Scrubs};
-use unreadable_rows::UnreadableRows;
 
 pub(crate) struct AntiEntropyLayer;
 

@@ -12,7 +12,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::anti_entropy::repair_progress::KeyRepairOutcome;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::layout::{MemberRole, N_ALL};
 use crate::replica::parts::Parts;
@@ -35,6 +34,24 @@ pub(super) const REPLY_WAIT_MS: u64 = 3_000;
 
 /// The limit of read repairs in flight, at which comparisons and repairs on demand wait.
 const REPAIRS_MAX: usize = 64;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum KeyRepairOutcome {
+    /// The read repair found all readable copies of the key equal.
+    Equal,
+    /// Copies differed or were damaged, and are equal now.
+    Repaired,
+    /// The record is intact, but a full disk could not store its copy.
+    NoRoom,
+    /// The read repair failed: a home did not answer or confirm, or the damaged local copy could not be replaced.
+    Failed,
+}
+
+impl KeyRepairOutcome {
+    pub(crate) const fn is_failure(self) -> bool {
+        matches!(self, Self::NoRoom | Self::Failed)
+    }
+}
 
 /// Work that waits for the repairs of keys that it has begun or joined.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,8 +5,8 @@ use alloc::boxed::Box;
 use bytes::Bytes;
 
 use super::NodeDispatch;
-use crate::anti_entropy::chunk_repair::ChunkRepairOp;
-use crate::anti_entropy::compare::answer::{load_for_answer, serve_compare};
+use crate::anti_entropy::comparisons::compare::answer::{load_for_answer, serve_compare};
+use crate::anti_entropy::damage::chunk_repair::ChunkRepairOp;
 use crate::bodies::remove::{load_for_removal, serve_removal};
 use crate::bodies::repaired_copy::OfferRepairedCopyOp;
 use crate::bodies::serve::{load_for_piece, serve_piece};

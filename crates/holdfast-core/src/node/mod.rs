@@ -22,8 +22,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::anti_entropy::repair_all::RepairAllOp;
-use crate::anti_entropy::unreadable_rows::UnreadableRows;
+use crate::anti_entropy::damage::unreadable_rows::UnreadableRows;
+use crate::anti_entropy::on_demand::RepairAllOp;
 use crate::anti_entropy::{AntiEntropy, AntiEntropyStep};
 use crate::bodies::serve::track_piece_refill;
 use crate::config::NodeConfig;

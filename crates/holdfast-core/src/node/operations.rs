@@ -9,7 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::NodeDispatch;
 use super::stragglers::Stragglers;
 use crate::anti_entropy::AntiEntropyLayer;
-use crate::anti_entropy::damaged_uploads::UploadRepairOp;
+use crate::anti_entropy::damage::uploads::UploadRepairOp;
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::bodies::strays::StraysOp;
 use crate::coordinators::CoordinatorLayer;

@@ -1,15 +1,18 @@
 //! Comparisons between this node and the other members (rule A1): why each is wanted, when it runs, and what it proves.
 //!
 //! [`reasons`] derives from the node's state which comparisons are wanted, and [`rotation`] adds the routine ones. They
-//! wait in one table, the [`schedule`], from which every comparison begins. A comparison ends with one outcome, and
-//! [`proofs`] draws the conclusions. A proof changes the state that was the reason, and only that ends the retries.
+//! wait in one table, the [`schedule`], from which every comparison begins. [`compare`] runs it to one outcome,
+//! and [`proofs`] draws the conclusions. A proof changes the state that was the reason, and only that ends the retries.
 
 // Layer: what is wanted, and what a refill waits for.
 mod refill_deliveries;
 mod schedule;
 
 // Layer: what a comparison proves.
-pub(super) mod proofs;
+mod proofs;
+
+// Layer: one comparison.
+pub(crate) mod compare;
 
 // Layer: why comparisons are wanted.
 mod reasons;
@@ -19,12 +22,12 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
-use crate::anti_entropy::compare::CompareOp;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::comparison::{ComparisonState, WantedComparison};
 use crate::types::ids::NodeId;
 use crate::types::time::Now;
+use compare::CompareOp;
 use proofs::CatchUp;
 use refill_deliveries::RefillDeliveries;
 use rotation::Rotation;

@@ -23,7 +23,7 @@ use crate::wire::piece_message::PieceRequest;
 
 /// How much of the shared data a comparison has covered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Coverage {
+pub(super) enum Coverage {
     /// The comparison ended before its last range: the member left, was silent or was full, or the layout changed.
     Aborted,
     /// Some range was not compared, or something was not sent.
@@ -34,25 +34,25 @@ pub(crate) enum Coverage {
 }
 
 /// How a comparison has ended.
-pub(crate) struct Outcome {
-    pub(crate) member: NodeId,
-    pub(crate) data: ComparedData,
+pub(super) struct Outcome {
+    pub(super) member: NodeId,
+    pub(super) data: ComparedData,
     /// When the comparison began, in monotonic microseconds.
-    pub(crate) begun_us: u64,
-    pub(crate) coverage: Coverage,
+    pub(super) begun_us: u64,
+    pub(super) coverage: Coverage,
     /// Whether the repair of every key that differed has succeeded.
-    pub(crate) are_keys_repaired: bool,
+    pub(super) are_keys_repaired: bool,
     /// During a refill, the member's rows that this node lacked. `None` if there were too many, and in any comparison
     /// for which the member has refused a range.
-    pub(crate) missing: Option<BTreeSet<MissingRow>>,
+    pub(super) missing: Option<BTreeSet<MissingRow>>,
     /// When the member confirmed that all its siblings are in its records, in Unix milliseconds.
-    pub(crate) siblings_as_of_ms: Option<u64>,
+    pub(super) siblings_as_of_ms: Option<u64>,
     /// The buckets that this node sought at the start. Empty if the member's registry may have further rows.
-    pub(crate) unknown_buckets: Vec<BucketId>,
+    pub(super) unknown_buckets: Vec<BucketId>,
     /// Whether an I/O error has hidden some of this node's chunks.
-    pub(crate) has_io_errors: bool,
+    pub(super) has_io_errors: bool,
     /// Whether a corrupt index entry has hidden some of this node's chunks.
-    pub(crate) has_corrupt_index: bool,
+    pub(super) has_corrupt_index: bool,
 }
 
 impl Outcome {
@@ -76,7 +76,7 @@ pub(super) struct CatchUp {
 
 impl AntiEntropyStep<'_> {
     /// Ends a comparison in the schedule, and draws all conclusions from its outcome.
-    pub(crate) fn conclude(&mut self, mut outcome: Outcome) {
+    pub(super) fn conclude(&mut self, mut outcome: Outcome) {
         let (now, state) = (self.now(), &mut self.anti_entropy.comparisons);
         let served = state.schedule.end(now, outcome.member, outcome.data);
         state.update_soon();
@@ -122,7 +122,7 @@ impl AntiEntropyStep<'_> {
 
     /// Whether a comparison with this member should try to prove that all its siblings were seen (rule X1). It cannot
     /// while any member holds hints, because a stand-in could later hand it the only copy of a sibling.
-    pub(crate) fn wants_to_see_siblings(&self, member: NodeId) -> bool {
+    pub(super) fn wants_to_see_siblings(&self, member: NodeId) -> bool {
         let has_hints = self.hints().index().has_any() || self.membership().gossip.all_hint_holders().next().is_some();
         !has_hints && self.garbage().lacks_comparison(member)
     }

@@ -52,7 +52,7 @@ impl Rotation {
 
 impl AntiEntropyStep<'_> {
     /// Gives the next member its turn if the interval has passed, and returns whether it has.
-    pub(in crate::anti_entropy) fn rotate_if_due(&mut self) -> bool {
+    pub(crate) fn rotate_if_due(&mut self) -> bool {
         let (now, every_ms) = (self.now(), self.config().compare_every_ms);
         let is_confirmed = self.disk().trust().is_confirmed();
         let next_us = &mut self.anti_entropy.comparisons.rotation.next_us;
@@ -98,7 +98,7 @@ impl AntiEntropyStep<'_> {
     }
 
     /// Once no body was stored for a commit span, asks for comparisons with the least recently compared members.
-    pub(in crate::anti_entropy) fn look_for_siblings_if_due(&mut self) {
+    pub(crate) fn look_for_siblings_if_due(&mut self) {
         if !self.garbage_mut().take_due_comparisons() {
             return;
         }

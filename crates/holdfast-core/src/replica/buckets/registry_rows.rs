@@ -1,6 +1,6 @@
 //! Keeps the cached registry equal to the rows of the system bucket (rule B3).
 //!
-//! `anti_entropy/damaged_registry.rs` repairs the rows that are damaged.
+//! `anti_entropy/damage/registry.rs` repairs the rows that are damaged.
 
 use alloc::format;
 use alloc::sync::Arc;

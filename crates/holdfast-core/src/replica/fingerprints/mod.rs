@@ -3,7 +3,7 @@
 //!
 //! Fingerprints live in memory only. After a start they are unknown until the disk has been read
 //! through once, since a wrong fingerprint would hide a difference for ever. Scrubs read the disk
-//! again and compare (`anti_entropy/scrub.rs`).
+//! again and compare (`anti_entropy/damage/scrub.rs`).
 //!
 //! `with_peer.rs` selects the rows that two nodes have in common. The fingerprints of chunks are in
 //! `replica/chunks/sums.rs`.

@@ -20,9 +20,9 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::anti_entropy::chunk_repair::{ChunkRepairOp, may_have_other_home};
-use crate::anti_entropy::scrub_memory::ScrubMemory;
-use crate::anti_entropy::unreadable_rows::counts_as_damage;
+use crate::anti_entropy::damage::chunk_repair::{ChunkRepairOp, may_have_other_home};
+use crate::anti_entropy::damage::scrub_memory::ScrubMemory;
+use crate::anti_entropy::damage::unreadable_rows::counts_as_damage;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::fingerprints::{COMPARED_SPACES, end_of_scan, load_whole};
@@ -68,12 +68,12 @@ const READ_WAIT_MS: u64 = 30_000;
 
 #[derive(Default)]
 pub(crate) struct Scrubs {
-    pub(super) report: ScrubReport,
+    pub(crate) report: ScrubReport,
     /// When the next scrub begins, in monotonic microseconds. `None` while one is running, and before the first.
     pub(crate) next_us: Option<u64>,
     has_begun: bool,
     /// The number of fingerprints in memory that did not match the rows on disk. Each one is a bug in this program.
-    pub(super) fingerprints_wrong: u64,
+    pub(crate) fingerprints_wrong: u64,
 }
 
 /// How far a scrub has come. Keyspaces are numbered as in [`COMPARED_SPACES`].

@@ -1,7 +1,7 @@
 //! Chooses the ranges in which a comparison asks about chunks, and first computes their fingerprints (rule A1).
 
 use crate::anti_entropy::AntiEntropyStep;
-use crate::anti_entropy::compare::{CompareOp, PAUSE_MS};
+use crate::anti_entropy::comparisons::compare::{CompareOp, PAUSE_MS};
 use crate::bodies::compare::{may_share_chunks, segments_to_read};
 use crate::replica::chunks::span::ChunkSpan;
 use crate::replica::chunks::sums::CHUNKS_PER_STEP;

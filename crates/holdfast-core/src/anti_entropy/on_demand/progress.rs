@@ -2,8 +2,8 @@
 //! "Repair on demand").
 //!
 //! Scrubs, comparisons and repairs run as they always do. While a repair on demand is running, they
-//! report here what they found and how they ended. So `repair_all.rs` can wait for them, repeat
-//! what failed, and report the outcome. At other times the methods change nothing.
+//! report here what they found and how they ended. So the repair on demand can wait for them,
+//! repeat what failed, and report the outcome. At other times the methods change nothing.
 //!
 //! **Invariants.** At most [`FAILED_MAX`] failed keys and as many chunks are remembered. Beyond
 //! that they are only counted (promise P8).
@@ -11,6 +11,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use crate::anti_entropy::read_repair::KeyRepairOutcome;
 use crate::types::comparison::ComparedData;
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{ChunkId, NodeId, ObjectKey};
@@ -20,24 +21,6 @@ use crate::types::storage::{ChunkHeader, Space};
 
 /// The most failed keys, and the most failed chunks, that are remembered for a retry. Also limits the given-up keys.
 const FAILED_MAX: usize = 1_024;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum KeyRepairOutcome {
-    /// The read repair found all readable copies of the key equal.
-    Equal,
-    /// Copies differed or were damaged, and are equal now.
-    Repaired,
-    /// The record is intact, but a full disk could not store its copy.
-    NoRoom,
-    /// The read repair failed: a home did not answer or confirm, or the damaged local copy could not be replaced.
-    Failed,
-}
-
-impl KeyRepairOutcome {
-    pub(crate) const fn is_failure(self) -> bool {
-        matches!(self, Self::NoRoom | Self::Failed)
-    }
-}
 
 /// The state of the running repair on demand, or of the last one.
 #[derive(Debug, Default)]

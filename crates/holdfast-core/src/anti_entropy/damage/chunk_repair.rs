@@ -61,11 +61,11 @@ pub(crate) struct ChunkRepairs {
     next_look_us: u64,
     /// The last chunk whose repair was retried, so that chunks which cannot be repaired do not starve the others.
     last_retried: Option<ChunkId>,
-    pub(super) repaired_count: u64,
+    pub(crate) repaired_count: u64,
 }
 
 impl ChunkRepairs {
-    pub(super) fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.in_flight.len() < CHUNK_REPAIRS_MAX
     }
 
@@ -115,7 +115,7 @@ impl ChunkRepairs {
     }
 }
 
-pub(super) fn may_have_other_home(step: &AntiEntropyStep<'_>, header: &ChunkHeader) -> bool {
+pub(crate) fn may_have_other_home(step: &AntiEntropyStep<'_>, header: &ChunkHeader) -> bool {
     let copies = step.buckets().known_n(header.owner.bucket);
     copies.is_none_or(|n| step.layout().homes(header.partition, n).any(|home| home != step.me()))
 }
@@ -163,7 +163,7 @@ impl ChunkRepairOp {
 
     /// Retries without waiting for a comparison, because damage keeps dead members from being replaced (rule R5). This
     /// needs no timer, because gossip wakes the node.
-    pub(super) fn retry_if_due(step: &mut AntiEntropyStep<'_>) {
+    pub(crate) fn retry_if_due(step: &mut AntiEntropyStep<'_>) {
         if step.anti_entropy.chunk_repairs.next_look_us <= step.now().mono_us {
             step.anti_entropy.chunk_repairs.next_look_us = step.now().after_ms(LOOK_EVERY_MS);
             Self::retry_damaged(step);

@@ -10,7 +10,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::anti_entropy::chunk_repair::ChunkRepairOp;
+use crate::anti_entropy::damage::chunk_repair::ChunkRepairOp;
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::anti_entropy::{AntiEntropy, AntiEntropyStep};
 use crate::layout::Layout;
@@ -62,7 +62,7 @@ pub(crate) struct KnownDamage {
 
 impl KnownDamage {
     /// Reads the stored markers for damage and for a due scrub. A marker that cannot be read counts as present.
-    pub(super) fn read(storage: &dyn Storage) -> Self {
+    pub(crate) fn read(storage: &dyn Storage) -> Self {
         let has_row = |key| storage.get(Space::Meta, key) != Ok(None);
         let is_marked = has_row(DAMAGED_KEY);
         Self {
@@ -77,7 +77,7 @@ impl KnownDamage {
         }
     }
 
-    pub(super) fn note_key(&mut self, place: &Place) {
+    pub(crate) fn note_key(&mut self, place: &Place) {
         if self.keys.len() < KEYS_MAX {
             self.keys.insert(place.clone());
         } else {
@@ -85,48 +85,48 @@ impl KnownDamage {
         }
     }
 
-    pub(super) fn forget_key(&mut self, place: &Place) {
+    pub(crate) fn forget_key(&mut self, place: &Place) {
         self.keys.remove(place);
     }
 
     /// Notes that a comparison could not read chunks that a member may lack. Unlike an I/O error, corruption never passes.
-    pub(super) fn note_unread_chunks(&mut self, member: NodeId, is_corrupt: bool) {
+    pub(crate) fn note_unread_chunks(&mut self, member: NodeId, is_corrupt: bool) {
         let count = self.read_failures.entry(member).or_default();
         *count = if is_corrupt { u8::MAX } else { count.saturating_add(1) };
     }
 
-    pub(super) fn forget_unread_chunks(&mut self, member: NodeId) {
+    pub(crate) fn forget_unread_chunks(&mut self, member: NodeId) {
         self.read_failures.remove(&member);
     }
 
     /// Whether a member may lack chunks that this disk has but cannot read, because of lasting errors.
-    pub(super) fn withholds_chunks_from(&self, member: NodeId) -> bool {
+    pub(crate) fn withholds_chunks_from(&self, member: NodeId) -> bool {
         (self.read_failures.get(&member)).is_some_and(|count| *count > READ_FAILURES_MAX)
     }
 
-    pub(super) fn has_unreadable_chunks(&self, layout: &Layout) -> bool {
+    pub(crate) fn has_unreadable_chunks(&self, layout: &Layout) -> bool {
         (self.read_failures.keys()).any(|node| self.withholds_chunks_from(*node) && layout.member(*node).is_some())
     }
 
-    pub(super) const fn note_overflow(&mut self) {
+    pub(crate) const fn note_overflow(&mut self) {
         self.has_overflowed = true;
     }
 
-    pub(super) fn is_scrub_due(&self) -> bool {
+    pub(crate) fn is_scrub_due(&self) -> bool {
         self.early_scrub == EarlyScrub::Due
     }
 
     /// Whether this disk counts as damaged until the running scrub has ended.
-    pub(super) const fn awaits_scrub(&self) -> bool {
+    pub(crate) const fn awaits_scrub(&self) -> bool {
         self.is_unverified
     }
 
-    pub(super) const fn is_lasting(&self) -> bool {
+    pub(crate) const fn is_lasting(&self) -> bool {
         self.is_lasting
     }
 
     /// Summarises this disk's known damage. `ranges` is the number of damaged ranges of rows.
-    pub(super) fn summary(&self, ranges: u64) -> DamageSummary {
+    pub(crate) fn summary(&self, ranges: u64) -> DamageSummary {
         DamageSummary {
             is_damaged: self.is_marked,
             rows: ranges.max(self.keys.len() as u64).max(self.unreadable_count),
@@ -149,14 +149,14 @@ impl AntiEntropyStep<'_> {
 
     /// Notes that a scrub begins at the first row. If an early scrub is due, this one counts as it, and the separate
     /// scrub of the Paxos registers starts too.
-    pub(super) fn whole_scrub_begun(&mut self) {
+    pub(crate) fn whole_scrub_begun(&mut self) {
         if self.anti_entropy.damage.early_scrub != EarlyScrub::None {
             self.anti_entropy.damage.early_scrub = EarlyScrub::Running;
             self.acceptor_mut().scrub_now();
         }
     }
 
-    pub(super) fn scrub_ended(&mut self) {
+    pub(crate) fn scrub_ended(&mut self) {
         if self.anti_entropy.damage.early_scrub == EarlyScrub::Running {
             self.anti_entropy.damage.early_scrub = EarlyScrub::None;
             // Remove the "scrub due" marker. A power cut is harmless, as any damage found has its own marker by now.
@@ -199,7 +199,7 @@ impl AntiEntropyStep<'_> {
     }
 
     /// Retries the repairs that were skipped or have failed. Otherwise their damage would count until the next read.
-    pub(super) fn retry_repairs(&mut self) {
+    pub(crate) fn retry_repairs(&mut self) {
         self.assign_unreadable_rows();
         self.repair_hints();
         ChunkRepairOp::retry_damaged(self);

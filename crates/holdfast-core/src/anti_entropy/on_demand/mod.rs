@@ -5,20 +5,22 @@
 //! other, waits for all repairs, repeats those that failed, and reads damaged places again. The
 //! comparisons come after the scrub because they repair the rows that the scrub found damaged.
 //!
-//! This operation only decides what comes next. `scrub.rs`, `compare`, `read_repair.rs` and
-//! `chunk_repair.rs` do the work, and report to `repair_progress.rs`, which this operation polls.
+//! This operation only decides what comes next. The scrub, the comparisons and the repairs of keys and
+//! chunks do the work, and report to [`progress`], which this operation polls.
 //! It never waits without end: a member that is away, or does not get on, is passed over and
 //! named in the report.
 //!
 //! **Weak.** The request is only in memory, so a restart forgets it.
 
+pub(super) mod progress;
+
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::anti_entropy::chunk_repair::ChunkRepairOp;
-use crate::anti_entropy::compare::STAGES;
+use crate::anti_entropy::comparisons::compare::STAGES;
+use crate::anti_entropy::damage::chunk_repair::ChunkRepairOp;
+use crate::anti_entropy::damage::scrub::check_bodies;
 use crate::anti_entropy::read_repair::RepairWaiter;
-use crate::anti_entropy::scrub::check_bodies;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::replica::fingerprints::COMPARED_SPACES;
 use crate::replica::parts::Parts;

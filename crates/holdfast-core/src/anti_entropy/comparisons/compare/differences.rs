@@ -5,8 +5,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
-use crate::anti_entropy::compare::CompareOp;
-use crate::anti_entropy::compare::answer::shared_range;
+use crate::anti_entropy::comparisons::compare::CompareOp;
+use crate::anti_entropy::comparisons::compare::answer::shared_range;
 use crate::anti_entropy::read_repair::RepairWaiter;
 use crate::bodies::compare::shared_chunks;
 use crate::bodies::piece_handover::{CHUNKS_MAX, PieceHandover, Scope};

@@ -40,11 +40,11 @@ impl UnreadableRows {
         }
     }
 
-    pub(super) fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.rows.borrow().len() as u64
     }
 
-    pub(super) fn take_overflow(&self) -> bool {
+    pub(crate) fn take_overflow(&self) -> bool {
         self.has_overflowed.take()
     }
 
@@ -58,7 +58,7 @@ impl UnreadableRows {
 
 /// Whether an unreadable row of this keyspace lowers the budget. No other member has a copy of the node's bookkeeping.
 /// A receipt holds no user's data, and is not repaired but expires (rule C8).
-pub(super) const fn counts_as_damage(space: Space) -> bool {
+pub(crate) const fn counts_as_damage(space: Space) -> bool {
     !matches!(
         space,
         Space::Meta | Space::Counts | Space::Dead | Space::Strays | Space::Receipts
@@ -76,7 +76,7 @@ fn place_of(space: Space, key: &[u8]) -> Option<Place> {
 }
 
 impl AntiEntropyStep<'_> {
-    pub(super) fn has_unreadable_rows(&self) -> bool {
+    pub(crate) fn has_unreadable_rows(&self) -> bool {
         self.unreadable.count() > 0
     }
 
@@ -91,7 +91,7 @@ impl AntiEntropyStep<'_> {
     }
 
     /// Passes each unreadable row on to the repair for its keyspace.
-    pub(super) fn assign_unreadable_rows(&mut self) {
+    pub(crate) fn assign_unreadable_rows(&mut self) {
         let rows = self.unreadable.rows.borrow().clone();
         for (space, key) in rows {
             if self.is_unneeded_body(space, &key) {

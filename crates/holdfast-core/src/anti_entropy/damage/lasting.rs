@@ -47,24 +47,24 @@ struct Preparation {
 }
 
 #[derive(Default)]
-pub(super) struct LastingDamage {
+pub(crate) struct LastingDamage {
     next_check_us: u64,
     preparation: Option<Preparation>,
 }
 
 impl LastingDamage {
-    pub(super) fn awaits_comparison(&self, peer: NodeId) -> bool {
+    pub(crate) fn awaits_comparison(&self, peer: NodeId) -> bool {
         (self.preparation.as_ref()).is_some_and(|own| own.uncompared.contains(&peer))
     }
 
-    pub(super) fn rows_compared(&mut self, peer: NodeId, begun_us: u64) {
+    pub(crate) fn rows_compared(&mut self, peer: NodeId, begun_us: u64) {
         if let Some(preparation) = self.preparation.as_mut().filter(|own| own.begun_us <= begun_us) {
             preparation.uncompared.remove(&peer);
         }
     }
 
     /// Restarts the preparation for abandoning this disk's rows, whose checks may have missed a member's absence.
-    pub(super) fn member_returned(&mut self) {
+    pub(crate) fn member_returned(&mut self) {
         self.preparation = None;
     }
 }

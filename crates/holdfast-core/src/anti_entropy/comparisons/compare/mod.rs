@@ -18,10 +18,10 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::anti_entropy::compare::answer::{
+use crate::anti_entropy::comparisons::compare::answer::{
     in_groups, load_for_pieces, load_for_range, shared_fingerprint, shared_pieces, shared_range,
 };
-use crate::anti_entropy::compare::differences::{REPAIR_WAIT_MS, Task, task_for_own};
+use crate::anti_entropy::comparisons::compare::differences::{REPAIR_WAIT_MS, Task, task_for_own};
 use crate::anti_entropy::comparisons::proofs::{Coverage, Outcome};
 use crate::anti_entropy::read_repair::RepairWaiter;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
