@@ -16,7 +16,8 @@ pub struct PendingComparison {
     /// `catch_up`, `own_refill`, `member_refill`, `third_refill`, `damaged_table`, `incomplete_registry`,
     /// `unreadable_chunks`, `repair` or `routine`. Later releases may add reasons
     pub reason: String,
-    /// `running`, `due`, or what must come first: `deliveries`, `old_writes`, `partner`, `handover`, `gossip` or `records`
+    /// `running`, `due`, or what must come first: `deliveries`, `old_writes`, `partner`, `handover`, `gossip` or
+    /// `records`
     pub state: String,
     /// The time until the next try, if the state is `due`
     pub next_try_ms: Option<u64>,

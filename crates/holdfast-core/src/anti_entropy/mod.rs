@@ -1,9 +1,9 @@
 //! Anti-entropy: finds and repairs what differs between the homes of a key (rules A1, A2, H3;
 //! Dynamo §4.6, §4.7).
 //!
-//! [`read_repair`] makes all copies of a key equal, and [`hinted_handoff`] delivers what a home missed while it was away.
-//! [`damage`] finds and repairs what this disk cannot read. [`comparisons`] find what differs between two nodes, and
-//! [`on_demand`] runs all of that for an operator.
+//! [`read_repair`] makes all copies of a key equal, and [`hinted_handoff`] delivers what a home missed while it was
+//! away. [`damage`] finds and repairs what this disk cannot read. [`comparisons`] find what differs between two nodes,
+//! and [`on_demand`] runs all of that for an operator.
 //!
 //! Each part owns its fields of [`AntiEntropy`], and this file passes the node's events on to the parts. One flow runs
 //! against the layers: while a repair on demand is running, the parts below it report to its [`RepairProgress`].

@@ -17,7 +17,8 @@ pub enum ComparisonReason {
     OwnRefill,
     /// The member refills its pieces, and needs this node's report of a complete comparison (rule E8).
     MemberRefill,
-    /// Beside a witness, a third member refills, and its lost disk may have held a chunk that the member lacks (rule W3).
+    /// Beside a witness, a third member refills, and its lost disk may have held a chunk that the member lacks (rule
+    /// W3).
     ThirdRefill,
     /// This node has a damaged table, and the member must have its rows before they are set aside (rule R3).
     DamagedTable,

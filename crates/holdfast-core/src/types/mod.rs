@@ -5,8 +5,9 @@
 //! Objects: `ids`, `request_id`, `dot_text`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
 //! `version`, `lock`, `amendment`. Replication:
 //! `quorum`, `paxos`, `fingerprint`, `garbage`. Erasure coding: `erasure`, `coding`. Members: `member`, `announcement`, `old_copy`, `damage`. Reports to operators:
-//! `event`, `invariant`, `comparison`, `repair`, `scrub`. The environment: `storage`, `disk_class`, `time`, `backoff`, `random`. `codec` has the primitives of
-//! all formats, `shared_map` the registry's maps, and `planted` the faults that the simulator must catch.
+//! `event`, `invariant`, `comparison`, `repair`, `scrub`. The environment: `storage`, `disk_class`, `time`, `backoff`,
+//! `random`. `codec` has the primitives of all formats, `shared_map` the registry's maps, and `planted` the faults that
+//! the simulator must catch.
 
 pub mod amendment;
 pub mod announcement;

@@ -1,4 +1,5 @@
-//! Reports the comparisons that wait in a member's schedule (rule A1), and puts them into words for the status's details.
+//! Reports the comparisons that wait in a member's schedule (rule A1), and puts them into words for the status's
+//! details.
 //!
 //! They are no findings: what a waiting comparison puts at risk is reported as a refill, as damage or as catching up.
 

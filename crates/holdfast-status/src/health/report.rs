@@ -131,8 +131,8 @@ pub(crate) struct MemberReport {
 }
 
 impl MemberReport {
-    /// Shortens a report that is too long for a datagram: it drops comparisons and the drive, cuts a long path and details,
-    /// then the ends of the lists. Returns false if nothing is left to drop.
+    /// Shortens a report that is too long for a datagram: it drops comparisons and the drive, cuts a long path and
+    /// details, then the ends of the lists. Returns false if nothing is left to drop.
     pub(crate) fn shorten(&mut self) -> bool {
         let comparison = self.schedule.as_mut().and_then(|schedule| schedule.listed.pop());
         if comparison.is_some() || self.drive.take().is_some() || self.schedule.take().is_some() {

@@ -68,7 +68,8 @@ impl Comparisons {
         self.schedule.states(now).collect()
     }
 
-    /// Discards what comparisons have shown about a member, or are about to show, because it may have missed writes since.
+    /// Discards what comparisons have shown about a member, or are about to show, because it may have missed writes
+    /// since.
     pub(super) fn member_returned(&mut self, member: NodeId) {
         self.catch_up.remove(&member);
         self.schedule.forget(member);
@@ -106,8 +107,8 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// The other members that are up, in the order of their ids. There are none for an unconfirmed disk, which may be an
-    /// old copy whose records must not spread (rule S1).
+    /// The other members that are up, in the order of their ids. There are none for an unconfirmed disk, which may be
+    /// an old copy whose records must not spread (rule S1).
     fn members_to_compare(&self) -> Vec<NodeId> {
         let members = self.layout().members().iter().map(|member| member.id);
         let is_confirmed = self.disk().trust().is_confirmed();

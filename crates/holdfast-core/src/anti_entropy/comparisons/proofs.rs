@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | Q6 | the member's records equal this node's | all ranges but the member's damaged ones, and every key repaired |
 //! | X1 | this node has seen all of the member's siblings | all ranges, and every key repaired |
-//! | S2 | this node has refilled its rows from the member | the rows that were missing, for the next comparison to check |
+//! | S2 | this node has refilled its rows from the member | the missing rows, which the next comparison checks |
 //! | R3 | the member was offered this node's rows | an attempt at all ranges, because the damage fails some repairs |
 //! | B8 | the member does not know a bucket either | all ranges, and equal registries |
 //! | E8 | the member has every chunk that this node can send | all ranges, and nothing undelivered meanwhile |
@@ -150,7 +150,8 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// I/O errors leave a comparison of chunks incomplete, until they have lasted and count as damage instead (rule E8).
+    /// I/O errors leave a comparison of chunks incomplete, until they have lasted and count as damage instead (rule
+    /// E8).
     fn judge_read_errors(&mut self, outcome: &mut Outcome) {
         let (damage, is_complete) = (&mut self.anti_entropy.damage, outcome.coverage == Coverage::Complete);
         if outcome.has_io_errors || outcome.has_corrupt_index {

@@ -7,9 +7,9 @@
 //! Beside a witness, the lost disk may also have held a stray that was a chunk's second copy. No member knows of that
 //! stray, so the homes of chunks must compare with each other before the refill ends (rule W3).
 //!
-//! **Invariant**: all that is known here is about one process run of the refilling member, in one layout. A further loss
-//! needs a restart, so that knowledge outlasts a dropped link. It counts again once that same run has answered over the
-//! new connection.
+//! **Invariant**: all that is known here is about one process run of the refilling member, in one layout. A further
+//! loss needs a restart, so that knowledge outlasts a dropped link. It counts again once that same run has answered
+//! over the new connection.
 //!
 //! **Weak**: gossip does not date hints. A member that is never without hints, or never up for a minute, holds up the
 //! refill with each hint. All hints count again after a new layout, and after a restart of either member.
@@ -23,8 +23,8 @@ use crate::types::comparison::ComparisonObstacle;
 use crate::types::ids::NodeId;
 use crate::types::time::Now;
 
-/// Gossip about a member's hints is not believed for this long after a refill was noticed or that member has returned, in
-/// milliseconds. Meanwhile the writes that the lost disk has confirmed end, and the news of their hints spreads.
+/// Gossip about a member's hints is not believed for this long after a refill was noticed or that member has returned,
+/// in milliseconds. Meanwhile the writes that the lost disk has confirmed end, and the news of their hints spreads.
 const GOSSIP_DELAY_MS: u64 = 60_000;
 
 /// Which hints and strays have been delivered since one refilling member lost its disk.
@@ -33,8 +33,8 @@ struct Delivered {
     of: (u64, LayoutStamp),
     /// From when gossip about hints is believed, in monotonic microseconds.
     believed_from_us: u64,
-    /// Beside a witness, when the last write has ended that may rely on the lost disk, in monotonic microseconds. Such a
-    /// write leaves a single copy and no hint, so earlier comparisons do not count.
+    /// Beside a witness, when the last write has ended that may rely on the lost disk, in monotonic microseconds. Such
+    /// a write leaves a single copy and no hint, so earlier comparisons do not count.
     writes_end_us: u64,
     /// The members that were seen without hints since the loss. Their later hints do not delay the refill.
     hints_of: BTreeSet<NodeId>,

@@ -1,4 +1,5 @@
-//! The table of the comparisons that this node wants (rule A1), with one entry for each member, kind of data and reason.
+//! The table of the comparisons that this node wants (rule A1), with one entry for each member, kind of data and
+//! reason.
 //!
 //! **Invariants**: at most one comparison of records and one of chunks runs with each member. A comparison *serves* a
 //! reason only if that has held, without an obstacle, ever since the comparison began. A reason that outlasts its

@@ -89,7 +89,8 @@ impl KnownDamage {
         self.keys.remove(place);
     }
 
-    /// Notes that a comparison could not read chunks that a member may lack. Unlike an I/O error, corruption never passes.
+    /// Notes that a comparison could not read chunks that a member may lack. Unlike an I/O error, corruption never
+    /// passes.
     pub(crate) fn note_unread_chunks(&mut self, member: NodeId, is_corrupt: bool) {
         let count = self.read_failures.entry(member).or_default();
         *count = if is_corrupt { u8::MAX } else { count.saturating_add(1) };

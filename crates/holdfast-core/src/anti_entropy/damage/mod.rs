@@ -1,7 +1,8 @@
 //! Finds the damage on this node's disk, and repairs it from the other homes (rules R3, R5).
 //!
-//! [`scrub`] reads the whole disk, and [`unreadable_rows`] notes what any other read fails on. [`known`] says whether the
-//! disk counts as damaged, and [`lasting`] when its rows are set aside. A damaged record gets an ordinary read repair.
+//! [`scrub`] reads the whole disk, and [`unreadable_rows`] notes what any other read fails on. [`known`] says whether
+//! the disk counts as damaged, and [`lasting`] when its rows are set aside. A damaged record gets an ordinary read
+//! repair.
 
 // Layer: the repair of each other kind of data.
 pub(crate) mod chunk_repair;

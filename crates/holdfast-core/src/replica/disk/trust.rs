@@ -370,7 +370,8 @@ impl Disk<'_> {
         (self.state.trust.answered.get(&node) == Some(&facts.run)).then_some(facts.trust)
     }
 
-    /// Whether gossip about a member that is up describes the process run that has answered over the present connection.
+    /// Whether gossip about a member that is up describes the process run that has answered over the present
+    /// connection.
     pub(crate) fn is_gossip_current(&self, node: NodeId) -> bool {
         self.trust_of(node).is_some() && !self.state.trust.announcing.contains(&node)
     }
