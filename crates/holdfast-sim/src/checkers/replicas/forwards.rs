@@ -44,6 +44,8 @@ impl Forwards {
             Message::Forward { request, .. } => self.note_request(request),
             Message::GoAheadRequest { op, forward, .. } => self.asked = Some((*op, *forward)),
             Message::ForwardReply { op, .. } => {
+                // A request that is still unanswered waits for a layout (rule L4), and its home has given up on it.
+                self.asked.take_if(|(_, forward)| forward == op);
                 if let Some(write) = self.ops.get(op).and_then(|request| self.writes.get_mut(request)) {
                     write.granted_us.take_if(|_| write.last == Some(*op));
                 }
