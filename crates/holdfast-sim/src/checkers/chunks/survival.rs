@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use holdfast_core::layout::{Layout, Member, MemberRole};
 use holdfast_core::types::erasure::{Piece, PieceBody};
 use holdfast_core::types::ids::{ChunkId, NodeId};
+use holdfast_core::types::quorum::ZoneRule;
 use holdfast_core::types::storage::{ChunkToken, Space, Storage};
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request, WriteFault};
 
@@ -78,6 +79,11 @@ impl World {
                         Promise::ChunksWritable,
                         "the coordinator is not known, or the layout is joint",
                     );
+                } else if self.lacks_required_zone(asked, chunk) {
+                    monitor.decline(
+                        Promise::ChunksWritable,
+                        "no second zone is reached, but one is required",
+                    );
                 } else if self.has_reached_w_nodes(asked, chunk) {
                     let (member, chunk) = (asked.member, trace_text::chunk(id));
                     let what = format!("n{member} reaches W nodes, but fails to write {chunk}: {error:?}");
@@ -106,8 +112,8 @@ impl World {
         false
     }
 
-    /// Whether W nodes that may take a copy were well, and connected to the coordinator, during a whole request.
-    fn has_reached_w_nodes(&self, asked: &InFlight, chunk: &ChunkTruth) -> bool {
+    /// The nodes that may take a copy and were well, and connected to the coordinator, during a whole request.
+    fn reached_takers(&self, asked: &InFlight, chunk: &ChunkTruth) -> Vec<&Member> {
         let is_good = |member: usize| {
             let of = &self.members[member];
             let good_since_us = if member == asked.member {
@@ -124,14 +130,29 @@ impl World {
                 && of.layout.as_ref().is_some_and(|own| own.stamp() == self.layout.stamp())
         };
         if !is_good(asked.member) {
-            return false;
+            return Vec::new();
         }
         let copies = chunk.settings.copies();
         let takers = self.layout.serving().filter(|member| {
             let may_take = chunk.settings.sloppy || self.layout.is_home(member.id, chunk.partition, copies);
             may_take && self.number_of(member.id).is_some_and(is_good)
         });
-        let takers: Vec<&Member> = takers.collect();
+        takers.collect()
+    }
+
+    /// Whether the layout requires a second zone, which every quorum of the homes has, but the takers lack (rule Z2).
+    fn lacks_required_zone(&self, asked: &InFlight, chunk: &ChunkTruth) -> bool {
+        let homes = self.layout.new_homes(chunk.partition, chunk.settings.copies());
+        let zones = Vec::from_iter(homes.iter().filter_map(|home| Some(&self.layout.member(*home)?.zone)));
+        let w = usize::from(self.layout.settled_settings(chunk.settings).w.max(chunk.settings.w));
+        let reached = BTreeSet::from_iter(self.reached_takers(asked, chunk).into_iter().map(|taker| &taker.zone));
+        self.layout.settings().zones.rule == ZoneRule::Required
+            && (zones.iter()).all(|zone| zones.iter().filter(|other| *other == zone).count() < w)
+            && reached.len() == 1
+    }
+
+    fn has_reached_w_nodes(&self, asked: &InFlight, chunk: &ChunkTruth) -> bool {
+        let (takers, copies) = (self.reached_takers(asked, chunk), chunk.settings.copies());
         let w = usize::from(self.layout.settled_settings(chunk.settings).w.max(chunk.settings.w));
         let homes = self.layout.new_homes(chunk.partition, copies);
         // Rule K6: any W disks suffice where W homes share a host, as on a single server. W homes always suffice.
