@@ -178,8 +178,8 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// Counts the comparison for the refills of third members (rule W3), and reports it to the member if that refills
-    /// (rule E8). An obstacle may have appeared since the last poll, so it is checked once more.
+    /// Counts the comparison for the refills of third members, and reports it to the member if that refills (rule E8).
+    /// An obstacle may have appeared since the last poll, so it is checked once more.
     fn prove_chunks_refilled(&mut self, outcome: &Outcome, served: &[ComparisonReason]) {
         if outcome.coverage != Coverage::Complete {
             return;

@@ -4,8 +4,8 @@
 //! counts because it may reach this node after a comparison. But a write that came after the loss has lost nothing. So
 //! once a member was seen without hints well after the loss, its later hints hold up nothing.
 //!
-//! Beside a witness, the lost disk may also have held a stray that was a chunk's second copy. No member knows of that
-//! stray, so the homes of chunks must compare with each other before the refill ends (rule W3).
+//! The lost disk may also have stood in for a chunk's home. No member knows of that copy, and a comparison with the
+//! refilling member does not cover it. So the other homes must compare with each other before the refill ends.
 //!
 //! **Invariant**: all that is known here is about one process run of the refilling member, in one layout. A further
 //! loss needs a restart, so that knowledge outlasts a dropped link. It counts again once that same run has answered
@@ -15,6 +15,7 @@
 //! refill with each hint. All hints count again after a new layout, and after a restart of either member.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 
 use crate::layout::{DEFAULT_COPIES, LayoutStamp, MemberRole};
 use crate::replica::parts::{Parts, ReplicaStep};
@@ -64,14 +65,23 @@ fn hint_holders(step: &ReplicaStep<'_>) -> BTreeSet<NodeId> {
         .collect()
 }
 
-/// Beside a witness, the members that hold the second copies of this node's chunks, except for `refilling`. A change of
+/// The other homes of this node's chunks, wherever `refilling` is no home and so may have stood in for one. A change of
 /// members hands over all chunks, which makes the comparisons with former partners needless.
 fn chunk_partners(step: &ReplicaStep<'_>, refilling: NodeId) -> BTreeSet<NodeId> {
-    let (layout, me) = (step.layout(), step.me());
-    let partitions = layout.partitions().take_while(|_| layout.has_witness());
-    let homes = partitions.map(|partition| layout.old_list(partition, layout.chunk_copies(DEFAULT_COPIES)));
-    let mut partners = BTreeSet::from_iter(homes.filter(|homes| homes.contains(&me)).flatten().copied());
-    partners.retain(|node| ![me, refilling].contains(node) && layout.old_serving().contains(node));
+    let (layout, me, mut partners) = (step.layout(), step.me(), BTreeSet::new());
+    let buckets = step.buckets();
+    let in_use = buckets.registry().buckets().map(|it| it.settings.copies());
+    let by_count = in_use.chain([DEFAULT_COPIES]).map(|it| (layout.chunk_n(it)[0], it));
+    let by_count = BTreeMap::from_iter(by_count);
+    for partition in layout.partitions() {
+        let of_copies = (by_count.values()).map(|it| layout.old_list(partition, layout.chunk_copies(*it)).to_vec());
+        // Fragments have stand-ins only under a raised default (rule T3).
+        let codes = layout.codes_in_use().filter(|_| layout.has_raised_default());
+        let of_stripes = codes.map(|code| Vec::from_iter(layout.slots(partition, code).iter().flatten().copied()));
+        let own = of_copies.chain(of_stripes).filter(|homes| homes.contains(&me));
+        partners.extend(own.filter(|homes| !homes.contains(&refilling)).flatten());
+    }
+    partners.retain(|node| *node != me && layout.old_serving().contains(node));
     partners
 }
 

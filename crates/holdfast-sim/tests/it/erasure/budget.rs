@@ -329,6 +329,21 @@ fn counts_until_delivery(cluster: &mut SmallCluster, wiped: usize) -> bool {
     has_held && is_promise_true(cluster, wiped)
 }
 
+/// The hint is lost with the stand-in, so only a comparison between the homes finds that the chunk has a single copy.
+#[test]
+fn the_refill_of_a_stand_in_waits_until_the_homes_have_compared() {
+    must_hold(comparing_with::<0, 0, 4>(), |cluster, [a, b, c, stand_in]| {
+        cluster.isolate(b);
+        cluster.isolate(c);
+        write(cluster, a);
+        stop_deliveries(cluster);
+        for (one, other) in [(a, b), (a, c), (b, c), (stand_in, b), (stand_in, c)] {
+            cluster.join(one, other);
+        }
+        counts_until_delivery(cluster, stand_in)
+    });
+}
+
 #[test]
 fn a_refill_waits_for_a_hint_that_is_owed_to_another_home() {
     must_hold(comparing_with::<0, 0, 4>(), |cluster, [a, b, c, stand_in]| {

@@ -49,6 +49,7 @@ fn a_later_hint_holds_up_only_the_refill_after_a_later_loss() {
         assert!(!ends(cluster, a));
         assert!(awaits_deliveries(cluster, b, a, stand_in));
         cluster.join(stand_in, c);
+        cluster.join(b, c);
         assert!(ends(cluster, a));
         has_ended
     });
