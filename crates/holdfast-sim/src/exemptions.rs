@@ -17,8 +17,6 @@ pub enum Exemption {
     /// `MissedBytesCrossOnce`, `CatchUpFillsLink`: a fault of the product. Each repair of a key reads the small bodies of all
     /// homes, and is repeated if a thin link delays them.
     SmallBodiesCrossRepeatedly,
-    /// `CatchUpFillsLink`: a fault of the product. A comparison sends one chunk in each round trip.
-    ChunksPushedSingly,
     /// `ReadsCurrent`, exception 1 of the manual: the writer was cut off from all members that the reader hears.
     HintsBeyondPartition,
     /// `ReadsCurrent`, exception 1: a stand-in still holds a value that the absent homes have replaced.
@@ -52,8 +50,7 @@ pub enum Exemption {
     /// `LoadedFirst`: the disk has had damage, whose repair recounts whole ranges (rule Q5).
     DamagedDiskRead,
     /// `PiecesAtHome`: the run is too short for a sweep. A power cut kept a piece without its row of the worklist (rule E6), or
-    /// a handover left a piece of a chunk that had wrong parity or a read error, and that no record or open upload names
-    /// (rule E7).
+    /// a handover left a piece of a chunk that had wrong parity, and that no record or open upload names (rule E7).
     StrayAwaitsSweep,
     /// `DeadSeenDown`: the observer is late by less than the time in which it was isolated and had to judge nobody (rule F3).
     ObserverWasIsolated,

@@ -2,19 +2,19 @@
 //! soon as the home can be reached.
 //!
 //! Each home has one walk at a time. The walk delivers records first, several at once, and then
-//! chunks one by one: a reader finds a chunk on any node, but cannot ask for a key that it has
+//! moves chunks to the worklist of strays: a reader finds a chunk on any node, but cannot ask for a key that it has
 //! never heard of.
 //!
 //! **Invariants.** A home is crossed off a hint only when it has confirmed exactly what the hint
-//! holds at that moment. What fails is tried again for ever, with pauses of up to a minute.
+//! holds at that moment, or when the worklist names the chunk. What fails is tried again for ever, with pauses of up to
+//! a minute.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use bytes::Bytes;
 
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
-use crate::bodies::push::{PushChunk, PushReply};
+use crate::bodies::strays::list_chunk;
 use crate::layout::MemberRole;
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::hints::{Role, load_for_owed_keys};
@@ -35,6 +35,9 @@ use crate::wire::request::WantedBodies;
 
 /// The most hinted records in flight to one home: enough to share its syncs, and too few to slow down clients.
 const IN_FLIGHT_MAX: usize = 16;
+
+/// The most hints of chunks that one step moves to the worklist.
+const CHUNKS_AT_ONCE: usize = 64;
 
 /// How long a handoff pauses while hinted records are in flight, in milliseconds.
 const WALK_PAUSE_MS: u64 = 20;
@@ -122,11 +125,8 @@ struct HandoffOp {
     backoff_ms: u64,
     /// The number of undelivered hints for this home at the end of the previous walk, or at the start of the handoff.
     owed_count: u64,
-    /// The key of the next chunk to deliver, kept while that chunk's header is being loaded.
-    next_hint: Option<Vec<u8>>,
-    /// The hinted chunk that is being delivered to the home.
-    chunk: Option<PushChunk>,
-    timeout_us: u64,
+    /// The keys of the next hints of chunks, kept while their rows are being loaded.
+    chunks: Vec<Vec<u8>>,
 }
 
 impl HandoffOp {
@@ -139,9 +139,7 @@ impl HandoffOp {
             paused_until_us: Some(step.now().after_ms(FIRST_WAIT_MS)),
             backoff_ms: FIRST_WAIT_MS,
             owed_count: step.hints().index().owed_to(home),
-            next_hint: None,
-            chunk: None,
-            timeout_us: 0,
+            chunks: Vec::new(),
         }
     }
 
@@ -155,7 +153,7 @@ impl HandoffOp {
         if self.stage == Stage::Records {
             return self.walk_records(step);
         }
-        self.next_chunk(step)
+        self.next_chunks(step)
     }
 
     fn walk_records(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
@@ -177,7 +175,7 @@ impl HandoffOp {
             if is_end && places.is_empty() && in_flight == 0 {
                 self.stage = Stage::Chunks;
                 self.from = Vec::new();
-                return self.next_chunk(step);
+                return self.next_chunks(step);
             }
         }
         Progress::Until(step.now().after_ms(WALK_PAUSE_MS))
@@ -195,56 +193,42 @@ impl HandoffOp {
         (keys, is_end)
     }
 
-    fn next_chunk(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        loop {
-            let Some(key) = self.next_hint.take() else {
-                if let Some(suspended) =
-                    step.await_rows(load_for_owed_keys(Space::ChunkHints, self.home, &self.from, 1))
-                {
-                    return suspended;
-                }
-                match self.next_keys(step, Space::ChunkHints, 1) {
-                    (mut keys, _) if !keys.is_empty() => self.next_hint = keys.pop(),
-                    (_, true) => return self.end_walk(step),
-                    (_, false) => return Progress::Until(step.now().after_ms(WALK_PAUSE_MS)),
-                }
-                continue;
-            };
-            let Some((partition, id)) = parse_chunk_key(&key) else {
-                continue;
-            };
-            if let Some(suspended) = step.await_rows(Load::chunk(partition, id).and(Load::row(Space::ChunkHints, &key)))
-            {
-                self.next_hint = Some(key);
+    /// Moves the next hints of chunks to the worklist, which serves all their homes (rule E6). Batches are synced in
+    /// order, so a hint or a row is always on disk.
+    fn next_chunks(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        // A refill waits for a spare's hints, but not for its strays (rule E8). Its handover delivers the chunks.
+        if step.layout().is_spare_or_drained_spare(step.me()) && step.layouts().handover() != HandoverStage::Done {
+            return self.end_walk(step);
+        }
+        if self.chunks.is_empty() {
+            let load = load_for_owed_keys(Space::ChunkHints, self.home, &self.from, CHUNKS_AT_ONCE);
+            if let Some(suspended) = step.await_rows(load) {
                 return suspended;
             }
-            let op = step.new_op();
-            match PushChunk::begin(step.replica_mut(), op, partition, id) {
-                Ok(Some(chunk)) => self.chunk = Some(chunk),
-                // Drop the hint of a chunk that was never stored, and so never acknowledged. While chunks are being
-                // written the hint stays, because a hint is written before its chunk.
-                Ok(None)
-                    if !step.chunks().are_changing(partition) || step.is_planted(Planted::ChunkInWritingStruckOff) =>
-                {
-                    let _ = step.hints_mut().strike_off_chunk(&key, self.home);
-                    continue;
-                }
-                // Skip a chunk that cannot be read yet. The next walk over the hints retries it.
-                Ok(None) | Err(_) => continue,
+            match self.next_keys(step, Space::ChunkHints, CHUNKS_AT_ONCE) {
+                (keys, _) if !keys.is_empty() => self.chunks = keys,
+                (_, true) => return self.end_walk(step),
+                (_, false) => return Progress::Until(step.now().after_ms(WALK_PAUSE_MS)),
             }
-            self.id = op;
-            self.timeout_us = step.now().after_ms(4 * CONFIRM_WAIT_MS);
-            return Progress::Until(self.timeout_us);
         }
-    }
-
-    fn send_chunk(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        if let Some(chunk) = &self.chunk
-            && !step.was_in_transit(self.id, 4 * RESEND_MS)
-        {
-            chunk.offer(step.replica_mut(), self.id, self.home);
+        if let Some(suspended) = step.await_rows(
+            self.chunks
+                .iter()
+                .map(|key| Load::row(Space::ChunkHints, key))
+                .collect(),
+        ) {
+            return suspended;
         }
-        Progress::Until(step.now().after_ms(4 * RESEND_MS).min(self.timeout_us))
+        for key in core::mem::take(&mut self.chunks) {
+            if let Some((partition, id)) = parse_chunk_key(&key) {
+                list_chunk(step.replica_mut(), partition, id);
+                if step.hints_mut().strike_off_chunk(&key, self.home).is_ok() {
+                    step.note_hint_sent(self.home);
+                }
+            }
+        }
+        step.chunks_mut().pieces_mut().strays.hurry();
+        Progress::Until(step.now().after_ms(1))
     }
 
     /// Ends a walk over the hints, and schedules another with backoff if the home is still owed some.
@@ -259,7 +243,7 @@ impl HandoffOp {
         {
             handoff.stuck_count = owed_throughout;
         }
-        (self.stage, self.from, self.chunk) = (Stage::Records, Vec::new(), None);
+        (self.stage, self.from, self.chunks) = (Stage::Records, Vec::new(), Vec::new());
         if step.anti_entropy.damage.is_lasting() {
             self.backoff_ms = self.backoff_ms.min(DAMAGED_BACKOFF_MS_MAX);
         }
@@ -283,58 +267,15 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
         true
     }
 
-    /// Loads the hint of the chunk in flight, because the home's confirmation removes the home from that hint.
-    fn load(&self, _: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
-        match (&self.chunk, event) {
-            (Some(chunk), OperationEvent::Reply(..)) => Load::row(Space::ChunkHints, &chunk.key()),
-            _ => Load::NONE,
-        }
-    }
-
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         self.walk(step)
     }
 
-    fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
-        let Some(chunk) = self.chunk.as_mut().filter(|_| from == self.home) else {
-            return self.walk(step);
-        };
-        match chunk.take_reply(step.replica_mut(), self.id, self.home, &message) {
-            PushReply::Ended(result) => {
-                if let Some(chunk) = self.chunk.take().filter(|_| result.is_ok()) {
-                    let _ = step.hints_mut().strike_off_chunk(&chunk.key(), self.home);
-                }
-                return self.walk(step);
-            }
-            PushReply::UnderWay => self.timeout_us = step.now().after_ms(4 * CONFIRM_WAIT_MS),
-            PushReply::Unrelated => {}
-        }
-        Progress::Until(step.now().after_ms(4 * RESEND_MS).min(self.timeout_us))
-    }
-
-    /// Sends the chunk that was read. If it is damaged, the home is removed from its hint, because endless retries
-    /// would block garbage collection for ever (rule G1). A node with a good copy delivers the chunk, because it has a
-    /// hint of its own or finds the difference in a comparison.
-    fn own_chunk_read(&mut self, step: &mut AntiEntropyStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
-        if result == Err(ReadError::Corrupt)
-            && let Some(chunk) = &self.chunk
-        {
-            let _ = step.hints_mut().strike_off_chunk(&chunk.key(), self.home);
-        }
-        if PushChunk::take_body(&mut self.chunk, result) {
-            step.note_hint_sent(self.home);
-            self.send_chunk(step)
-        } else {
-            self.walk(step)
-        }
+    fn reply(&mut self, step: &mut AntiEntropyStep<'_>, _: NodeId, _: Message) -> Progress {
+        self.walk(step)
     }
 
     fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        self.timeout_us = step.deadline_after_transit_us(self.id, self.timeout_us);
-        if self.chunk.is_some() && step.now().mono_us < self.timeout_us {
-            return self.send_chunk(step);
-        }
-        self.chunk = None;
         self.walk(step)
     }
 

@@ -156,7 +156,7 @@ impl<'a> AntiEntropyStep<'a> {
         if self.disk().trust().is_confirmed() {
             self.repair_registry();
             self.retry_repairs();
-            self.chunks_mut().pieces_mut().strays.hurry();
+            self.chunks_mut().pieces_mut().strays.wake_all();
             self.begin_handoffs(&[node]);
         }
     }

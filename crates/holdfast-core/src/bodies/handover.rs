@@ -1,40 +1,26 @@
-//! Says where the chunks on this disk belong after a change of the layout, and which member sends
-//! them there (rule L5). `layout_change/handover` offers copies as it offers rows, and leaves
-//! coded chunks to `piece_handover`.
+//! The handover's walk through the chunks of this disk (rule L5). `piece_handover` offers each page to its homes.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use crate::bodies::piece_handover::{CHUNKS_MAX, is_plain_copy};
-use crate::bodies::placement::Placement;
 use crate::layout::Layout;
-use crate::replica::chunks::keys::chunk_key;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
-use crate::types::erasure::PieceId;
-use crate::types::ids::{ChunkId, NodeId, Partition};
+use crate::types::ids::{ChunkId, Partition};
 use crate::types::random::SeededRandom;
 use crate::types::storage::StoredChunk;
 use crate::wire::load::Load;
 
+/// The most chunks in one page of the handover.
+const PAGE_CHUNKS: usize = 128;
+
 /// A page of the handover spans at least this many partitions, if that many are left. Each costs its homes a seek.
 const PARTITIONS_PER_PAGE: usize = 4;
 
-/// A chunk on this disk, and the members that must hold it.
-pub(crate) struct HeldChunk<'a> {
-    pub(crate) key: Vec<u8>,
-    pub(crate) bytes: u64,
-    /// The chunk's homes once the layout has settled, or `None` if this node does not know the chunk's bucket yet.
-    pub(crate) homes: Option<&'a [NodeId]>,
-}
-
 /// One page of the handover's walk through the chunks of this disk.
 #[derive(Default)]
-pub(crate) struct ChunkPage<'a> {
-    pub(crate) chunks: Vec<HeldChunk<'a>>,
-    /// The page's chunks that are erasure-coded, of which this disk still holds fragments, whose homes are so few
-    /// that they must read their copies (rule U2), or of which this former home has a damaged copy.
-    pub(crate) coded: Vec<StoredChunk>,
+pub(crate) struct ChunkPage {
+    pub(crate) chunks: Vec<StoredChunk>,
     /// The number of partitions that may have more chunks to hand over than this page contains.
     pub(crate) incomplete_partitions: u64,
 }
@@ -47,13 +33,12 @@ pub(crate) struct ChunkPage<'a> {
 pub(crate) struct ChunkWalk {
     /// The partitions whose chunks are not all scanned, the next one first, each with the last chunk that was read.
     cursors: VecDeque<(Partition, Option<ChunkId>)>,
-    page_length: usize,
     takes_turns: bool,
 }
 
 impl ChunkWalk {
-    /// Creates a walk with pages of up to `count_max` chunks. If it only counts, it goes in index order to save seeks.
-    pub(crate) fn new(step: &ReplicaStep<'_>, count_max: usize, only_counts: bool) -> Self {
+    /// Creates a walk. If it only counts, it goes in index order to save seeks.
+    pub(crate) fn new(step: &ReplicaStep<'_>, only_counts: bool) -> Self {
         let (layout, takes_turns) = (step.layout(), !only_counts);
         let mut cursors = Vec::from_iter(layout.partitions().map(|partition| (partition, None)));
         if takes_turns {
@@ -62,7 +47,6 @@ impl ChunkWalk {
         }
         Self {
             cursors: cursors.into(),
-            page_length: count_max.min(CHUNKS_MAX),
             takes_turns,
         }
     }
@@ -78,14 +62,14 @@ impl ChunkWalk {
         is_step_only: bool,
         mut list: impl FnMut(Partition, Option<ChunkId>, usize) -> Vec<StoredChunk>,
     ) -> Vec<StoredChunk> {
-        let (mut page, share) = (Vec::new(), self.page_length.div_ceil(PARTITIONS_PER_PAGE));
-        while page.len() < self.page_length
+        let (mut page, share) = (Vec::new(), PAGE_CHUNKS.div_ceil(PARTITIONS_PER_PAGE));
+        while page.len() < PAGE_CHUNKS
             && let Some((partition, after)) = self.cursors.pop_front()
         {
             if is_step_only && !layout.is_converting_in(partition) {
                 continue;
             }
-            let count = share.min(self.page_length - page.len());
+            let count = share.min(PAGE_CHUNKS - page.len());
             let chunks = list(partition, after, count);
             if let Some(last) = chunks.get(count - 1) {
                 let at = if self.takes_turns { self.cursors.len() } else { 0 };
@@ -110,7 +94,7 @@ impl ChunkWalk {
         })
     }
 
-    pub(crate) fn read_page<'a>(&mut self, step: &ReplicaStep<'a>) -> ChunkPage<'a> {
+    pub(crate) fn read_page(&mut self, step: &ReplicaStep<'_>) -> ChunkPage {
         let (mut page, is_step_only) = (ChunkPage::default(), step.layouts().hands_over_step_only());
         let chunks = self.advance(step.layout(), is_step_only, |partition, after, count| {
             let chunks = step.chunks().list(partition, after, count);
@@ -118,31 +102,8 @@ impl ChunkWalk {
             chunks.unwrap_or_default()
         });
         let has_bucket = |chunk: &StoredChunk| !step.buckets().is_lost(chunk.header.owner.bucket);
-        (chunks.into_iter().filter(has_bucket)).for_each(|chunk| page.add(step, chunk));
+        page.chunks.extend(chunks.into_iter().filter(has_bucket));
         page
-    }
-}
-
-impl<'a> ChunkPage<'a> {
-    fn add(&mut self, step: &ReplicaStep<'a>, chunk: StoredChunk) {
-        let placement = Placement::of_header(step.buckets(), &chunk.header);
-        // One of too few homes must verify its copy on disk first (rule E6). `PieceHandover` can wait for that read.
-        let verifies = |home: NodeId| home != step.me() && !step.layout().is_joint();
-        // A former home cannot send a damaged copy. `PieceHandover` has the homes search for another one (rule U2).
-        let is_damaged = (step.chunks().pieces()).is_damaged(PieceId::of_copy(chunk.header.partition, chunk.header.id));
-        let needs_homes = |placement: Placement<'_>| {
-            placement.verifying_home().is_some_and(verifies) || is_damaged && placement.homes().all(verifies)
-        };
-        if placement.is_none_or(|placement| is_plain_copy(placement, &chunk) && !needs_homes(placement)) {
-            self.chunks.push(HeldChunk {
-                key: chunk_key(chunk.header.partition, chunk.header.id),
-                bytes: chunk.header.length.into(),
-                homes: placement.map(Placement::settled_homes),
-            });
-        } else if !step.layout().is_joint() {
-            // Coded chunks are skipped in a joint layout, because slots change only when a layout settles (rule E2).
-            self.coded.push(chunk);
-        }
     }
 }
 
@@ -150,14 +111,4 @@ impl<'a> ChunkPage<'a> {
 fn may_still_arrive(step: &ReplicaStep<'_>, partition: Partition) -> bool {
     !step.layout().is_serving(step.me()) && step.chunks().are_changing(partition)
         || step.chunks().awaits_earlier_write(partition)
-}
-
-/// Whether another member is to send a chunk to the homes that lack it. The sender is the first home that holds the
-/// chunk, so it travels once and all members share the work. In a joint layout, a new member sends nothing yet. `homes`
-/// says whether each home holds the chunk, if it has answered.
-pub(crate) fn has_other_sender(step: &ReplicaStep<'_>, homes: &[(NodeId, Option<bool>)]) -> bool {
-    let may_hold = |(home, holds): &&(NodeId, Option<bool>)| holds.unwrap_or_else(|| step.is_up(*home));
-    homes.iter().find(may_hold).is_some_and(|(first, _)| {
-        *first != step.me() && (!step.layout().is_joint() || step.layout().old_members().any(|old| old == *first))
-    })
 }

@@ -20,7 +20,7 @@ use crate::bodies::write::write_refusal;
 use crate::layout::MemberRole;
 use crate::replica::ReplicaLayer;
 use crate::replica::chunks::ChunkWaiter;
-use crate::replica::chunks::make_queue::{MakeLane, MakeRequest};
+use crate::replica::chunks::make_queue::{MakeLane, MakeRequest, weight};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::coding::{CodingResult, CodingTask};
@@ -89,6 +89,14 @@ fn made(step: &ReplicaStep<'_>, digest: ChecksumsDigest) -> MakeOutcome {
     }
 }
 
+/// Records a piece that this node could not make (rule T1). Without codes, a refill, a handover or the holder's
+/// worklist shows that a copy is missing, and a disk that is merely full must not look damaged.
+fn note_unmade(step: &mut ReplicaStep<'_>, id: PieceId) {
+    if step.layout().handles_pieces() {
+        step.chunks_mut().pieces_mut().note_unmade(id);
+    }
+}
+
 /// Why this node is asked to make a piece.
 #[derive(Clone, Copy)]
 pub(super) enum MakeCause<'a> {
@@ -101,7 +109,8 @@ pub(super) enum MakeCause<'a> {
 /// Answers a request to make a piece, either at once or after the piece has been made.
 pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), wanted: WantedPiece, cause: MakeCause<'_>) {
     let (id, is_named) = (wanted.id, matches!(cause, MakeCause::Named(_)));
-    let lane = if is_named && are_pieces_moving(step.layout(), id.partition) {
+    let is_move = are_pieces_moving(step.layout(), id.partition) || step.layout().sends_chunks_first();
+    let lane = if is_named && is_move {
         MakeLane::Moves
     } else {
         MakeLane::Repairs
@@ -116,7 +125,7 @@ pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), want
     } else if let Some(digest) = own_digest.filter(|_| !must_verify) {
         made(step, digest)
     } else if let Some(refusal) = write_refusal(step).filter(|_| own_digest.is_none()) {
-        step.chunks_mut().pieces_mut().note_unmade(id);
+        note_unmade(step, id);
         MakeOutcome::Refused(refusal)
     } else if !has_room || step.chunks().is_being_written(id) || step.chunks().is_being_removed(id) {
         MakeOutcome::Refused(Refusal::Overloaded)
@@ -124,6 +133,7 @@ pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), want
         let request = MakeRequest {
             wanted,
             piece_bytes: id.piece.length(wanted.chunk_length, step.config().block_bytes).into(),
+            weight: weight(&wanted, step.config().block_bytes),
             held: held_pieces(step, id, asker.0, cause),
             stamp: step.layout().stamp(),
             is_urgent: !is_named,
@@ -316,6 +326,7 @@ impl MakePieceOp {
                     step.chunks_mut().pieces_mut().note_beyond_repair(self.wanted.id);
                     self.finish(step, MakeOutcome::Short)
                 }
+                Some(Err(GatherFault::Unreadable)) if gather.has_met_io_error() => self.fail(step, Refusal::Io),
                 Some(Err(GatherFault::Unreadable)) => self.fail(step, Refusal::Damaged),
                 Some(Err(GatherFault::Away(_) | GatherFault::Busy)) => self.fail(step, Refusal::Absent),
                 None if now_us >= deadline_us => self.fail(step, Refusal::Absent),
@@ -386,7 +397,7 @@ impl MakePieceOp {
 
     fn fail(&self, step: &mut ReplicaStep<'_>, refusal: Refusal) -> Progress {
         let id = self.wanted.id;
-        step.chunks_mut().pieces_mut().note_unmade(id);
+        note_unmade(step, id);
         // A piece that only had an I/O error may be sound, and may be the only one that can complete its stripe.
         if step.chunks().pieces().is_doubted(id) && !step.chunks().is_reading(id) {
             step.chunks_mut()

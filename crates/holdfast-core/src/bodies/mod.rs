@@ -6,11 +6,11 @@
 //! | job | copies | coded chunks |
 //! |---|---|---|
 //! | serve clients | `write.rs`, `read.rs` | `stripe_write.rs`, `stripe_read.rs`, `gather` |
-//! | give a home the piece that it lacks | `push.rs`, `hints.rs`, `repaired_copy.rs` | `piece_handover` |
+//! | give a home the piece that it lacks | `piece_handover`, `make.rs` | the same |
 //! | answer members | `write.rs` | `serve.rs` |
 //!
-//! For both, `make.rs` repairs a damaged piece, `strays.rs` moves pieces that have reached the wrong disk,
-//! `hedge.rs` says when a read asks another member, `compare.rs` lists chunks for anti-entropy, `handover.rs`
+//! For both, `make.rs` also repairs a damaged piece, `strays.rs` works off the stored worklist, `hints.rs` readdresses
+//! hints, `hedge.rs` says when a read asks another member, `compare.rs` lists chunks for anti-entropy, `handover.rs`
 //! follows a change of the layout, and `remove.rs` deletes garbage. `witness.rs` says when a witness takes a copy.
 //!
 //! The replica below only stores what it is given. The layers above run the scans and timers of
@@ -24,10 +24,8 @@ pub(crate) mod hints;
 mod make;
 pub(crate) mod piece_handover;
 pub mod placement;
-pub(crate) mod push;
 pub(crate) mod read;
 pub(crate) mod remove;
-pub(crate) mod repaired_copy;
 pub(crate) mod serve;
 pub(crate) mod strays;
 pub(crate) mod stripe_read;

@@ -2,12 +2,15 @@
 //! them here, such as the copies of a write that fell back. Passes through it have the homes make their pieces,
 //! and drop the strays.
 //!
-//! Unlike a hint, a stray keeps no garbage from being collected, because a piece cannot bring back a version.
+//! It also lists this disk's own copies that another home may lack: hinted ones (rule H3) and repaired ones (rule R5).
+//!
+//! Unlike a hint, a row keeps no garbage from being collected, because a piece cannot bring back a version.
 //!
 //! **Invariant**: a write that leaves a stray is acknowledged only once its row is synced. So gossip tells of
 //! the stray also after a restart (rule E8).
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
@@ -18,8 +21,8 @@ use crate::replica::chunks::keys::{chunk_key, parse_chunk_key};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::scan_skipping_corruption::END;
 use crate::replica::step::Step;
-use crate::types::erasure::Piece;
-use crate::types::ids::NodeId;
+use crate::types::erasure::{Piece, PieceId};
+use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::place::after_key;
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ChunkHeader, ChunkWriteError, ReadError, Space, StoredChunk, Visit, WriteSeq};
@@ -42,9 +45,16 @@ fn may_be_stray(step: &ReplicaStep<'_>, header: &ChunkHeader, piece: Piece) -> b
     !step.buckets().is_lost(header.owner.bucket) && placement.is_none_or(|of| of.piece_of(step.me()) != Some(piece))
 }
 
-fn may_have_strays(step: &ReplicaStep<'_>, chunk: &StoredChunk) -> bool {
-    let mut pieces = chunk.pieces.iter();
-    pieces.any(|stored| may_be_stray(step, &chunk.header, stored.piece))
+/// Whether a listed chunk is offered to its homes. A corrupt own copy is not, because its repair lists it again.
+fn is_offered(step: &ReplicaStep<'_>, chunk: &StoredChunk) -> bool {
+    let header = &chunk.header;
+    chunk
+        .pieces
+        .iter()
+        .any(|stored| may_be_stray(step, header, stored.piece))
+        || chunk.holds(Piece::Copy)
+            && !step.buckets().is_lost(header.owner.bucket)
+            && !step.chunks().pieces().is_corrupt(header.piece_id(Piece::Copy))
 }
 
 /// Adds a chunk to the worklist of strays if this piece is one. Returns the batch that must be synced before the write
@@ -53,14 +63,32 @@ pub(crate) fn note_if_stray(step: &mut ReplicaStep<'_>, header: &ChunkHeader, pi
     if !may_be_stray(step, header, piece) || step.is_planted(Planted::StrayNotListed) {
         return WriteSeq(0);
     }
+    list_chunk(step, header.partition, header.id)
+}
+
+/// Lists a copy if the write that is ending has repaired it. Its member stops counting as a loss, so the homes that
+/// could not fetch it must not wait for the next comparison of chunks. During a change, the handover repeats, too (rule
+/// R5).
+pub(crate) fn note_if_repaired(step: &mut ReplicaStep<'_>, copy: PieceId) {
+    if step.chunks().pieces().is_damaged(copy) {
+        step.layouts_mut().note_repaired_copy();
+        list_chunk(step, copy.partition, copy.chunk);
+        step.chunks_mut().pieces_mut().strays.hurry();
+    }
+}
+
+/// Adds a chunk to the worklist, and returns the batch with its row.
+pub(crate) fn list_chunk(step: &mut ReplicaStep<'_>, partition: Partition, id: ChunkId) -> WriteSeq {
     let soon_us = step.now().after_ms(PAUSE_MS);
     let list = &mut step.chunks_mut().pieces_mut().strays;
     if list.count == 0 {
         (list.next_pass_us, list.idle_passes) = (soon_us, 0);
     }
     (list.count, list.added) = (list.count + 1, list.added + 1);
+    list.in_page.remove(&id);
+    list.asleep.remove(&partition);
     let mut batch = Batch::default();
-    batch.put(Space::Strays, chunk_key(header.partition, header.id), Bytes::new());
+    batch.put(Space::Strays, chunk_key(partition, id), Bytes::new());
     step.disk_mut().write_changes(batch)
 }
 
@@ -70,13 +98,17 @@ pub(crate) struct StraysOp {
     /// The key at which the next page of the worklist begins, or `None` after the last page.
     from: Option<Vec<u8>>,
     page: Option<PieceHandover>,
+    offered: Vec<(Partition, ChunkId)>,
+    /// The partitions that were asleep when the pass began, and the last other one that it has reached.
+    skipped: BTreeSet<Partition>,
+    partition: Option<Partition>,
     /// The number of rows that this pass has left on the worklist of strays.
     kept: u64,
     /// The number of strays that this disk keeps because a home still needs them, or could not be asked in this pass.
     awaited: u64,
     has_dropped: bool,
-    /// How many rows this node had added to the worklist when the pass began, and when the current page began.
-    added_before: [u64; 2],
+    /// How many rows this node had added to the worklist when the pass began.
+    added_before: u64,
     begun_us: u64,
 }
 
@@ -95,16 +127,20 @@ impl StraysOp {
         let may_pass = step.disk().trust().is_confirmed();
         let list = &mut step.chunks_mut().pieces_mut().strays;
         (list.is_passing, list.next_pass_us) = (may_pass, now.after_ms(PAUSE_MS));
-        let added = list.added;
+        list.asleep.retain(|_, _| may_pass);
+        let (added_before, asleep) = (list.added, list.asleep.clone());
         if may_pass {
             let op = Self {
                 id: step.new_op(),
                 from: Some(Vec::new()),
                 page: None,
-                kept: 0,
-                awaited: 0,
+                offered: Vec::new(),
+                skipped: asleep.keys().copied().collect(),
+                partition: None,
+                kept: asleep.values().sum(),
+                awaited: asleep.values().sum(),
                 has_dropped: false,
-                added_before: [added; 2],
+                added_before,
                 begun_us: now.mono_us,
             };
             step.io_mut().spawned.push(Box::new(op));
@@ -117,28 +153,58 @@ impl StraysOp {
             return self.finish(step);
         };
         let Ok(keys) = step.chunks().stray_keys(&from, PAGE_ROWS) else {
+            step.chunks_mut().pieces_mut().strays.asleep.clear();
             self.keep_unoffered();
             return self.finish(step);
         };
-        self.from = keys.get(PAGE_ROWS - 1).map(|last| after_key(last));
+        self.from = keys.get(PAGE_ROWS - 1).and_then(|last| match parse_chunk_key(last) {
+            Some((of, _)) if self.skipped.contains(&of) => Some(of.0.checked_add(1)?.to_be_bytes().to_vec()),
+            _ => Some(after_key(last)),
+        });
         let (mut chunks, mut batch) = (Vec::new(), Batch::default());
         for key in keys {
-            let name = parse_chunk_key(&key);
-            // A worklist row is written before its piece, so it stays while a write is pending. If the chunk index
-            // is damaged, the row is removed, and a later sweep adds it again.
-            let is_changing = name.is_some_and(|(_, id)| step.chunks().is_changing(id));
-            match name.map_or(Ok(None), |(partition, id)| step.chunks().stored(partition, id)) {
-                _ if is_changing => self.keep_unoffered(),
-                Err(ReadError::Io | ReadError::Overloaded) => self.keep_unoffered(),
-                Ok(Some(chunk)) if may_have_strays(step, &chunk) => chunks.push(chunk),
+            match parse_chunk_key(&key) {
+                Some((partition, _)) if self.skipped.contains(&partition) => {}
+                Some((partition, id)) if self.keeps_row(step, partition, id, &mut chunks) => {}
                 _ => batch.remove(Space::Strays, key),
             }
         }
         step.disk_mut().write_changes(batch);
         (self.id, self.kept) = (step.new_op(), self.kept + chunks.len() as u64);
-        self.added_before[1] = step.chunks().pieces().strays.added;
-        self.page = Some(PieceHandover::new(step, self.id, chunks, Scope::Everything));
+        self.offered = Vec::from_iter(chunks.iter().map(|chunk| (chunk.header.partition, chunk.header.id)));
+        step.chunks_mut().pieces_mut().strays.in_page = self.offered.iter().map(|(_, id)| *id).collect();
+        self.page = Some(PieceHandover::new(step, self.id, chunks, Scope::Worklist));
         self.advance(step, OperationEvent::Start)
+    }
+
+    /// Returns whether a row stays, and adds its chunk to `page` if it can be offered. A partition counts as asleep
+    /// from its first row on, until a row or a change shows otherwise.
+    fn keeps_row(
+        &mut self,
+        step: &mut ReplicaStep<'_>,
+        partition: Partition,
+        id: ChunkId,
+        page: &mut Vec<StoredChunk>,
+    ) -> bool {
+        if self.partition.replace(partition) != Some(partition) {
+            step.chunks_mut().pieces_mut().strays.asleep.insert(partition, 0);
+        }
+        // A row is written before its piece, so it stays while a write is pending. If the chunk index is damaged, the
+        // row is removed, and a later sweep adds it again.
+        let is_changing = step.chunks().is_changing(id) && !step.is_planted(Planted::ChunkInWritingStruckOff);
+        let is_kept = match step.chunks().stored(partition, id) {
+            _ if is_changing => true,
+            Ok(Some(chunk)) if is_offered(step, &chunk) => {
+                page.push(chunk);
+                return true;
+            }
+            other => matches!(other, Err(ReadError::Io | ReadError::Overloaded)),
+        };
+        if is_kept {
+            self.keep_unoffered();
+        }
+        step.chunks_mut().pieces_mut().strays.asleep.remove(&partition);
+        is_kept
     }
 
     const fn keep_unoffered(&mut self) {
@@ -160,21 +226,26 @@ impl StraysOp {
     fn end_page(&mut self, step: &mut ReplicaStep<'_>, outcome: &PageOutcome) {
         (self.page, self.has_dropped) = (None, self.has_dropped || outcome.dropped > 0);
         self.awaited += outcome.left;
-        // Delist abandoned chunks only if no stray has arrived meanwhile, because it may make one of them readable.
-        if step.chunks().pieces().strays.added == self.added_before[1] {
-            let mut batch = Batch::default();
-            for (partition, id) in &outcome.abandoned {
+        let (work, mut batch) = (step.chunks_mut().pieces_mut(), Batch::default());
+        for (partition, id) in &self.offered {
+            let is_at_rest = outcome.at_rest.contains(id);
+            if work.strays.in_page.remove(id) && (is_at_rest || outcome.abandoned.contains(id)) {
                 batch.remove(Space::Strays, chunk_key(*partition, *id));
+                work.stats.strays_dropped += u64::from(is_at_rest);
                 self.kept -= 1;
             }
-            step.disk_mut().write_changes(batch);
+            match work.strays.asleep.get_mut(partition) {
+                Some(rows) if outcome.awaiting_return.contains(id) => *rows += 1,
+                _ => _ = work.strays.asleep.remove(partition),
+            }
         }
+        step.disk_mut().write_changes(batch);
     }
 
     fn finish(&self, step: &mut ReplicaStep<'_>) -> Progress {
         let now = step.now();
         let list = &mut step.chunks_mut().pieces_mut().strays;
-        (list.is_passing, list.count) = (false, self.kept + list.added - self.added_before[0]);
+        (list.is_passing, list.count) = (false, self.kept + list.added - self.added_before);
         list.unawaited = self.kept.saturating_sub(self.awaited);
         if self.has_dropped {
             list.hurry();

@@ -23,9 +23,9 @@ impl Layout {
             "rule G4: a layout that gives chunks other homes says that they are moving"
         );
         debug_assert!(
-            before
+            before.moving.is_none_or(|was| self
                 .moving
-                .is_none_or(|was| self.moving.map_or(!before.is_joint(), |is| is.removed >= was.removed)),
+                .map_or(!before.is_joint() && !self.is_joint(), |is| is.removed >= was.removed)),
             "rules G4, T1: removed members count as lost until a settled layout has moved all chunks"
         );
         let serving = BTreeSet::from_iter(self.serving().map(|member| member.id));

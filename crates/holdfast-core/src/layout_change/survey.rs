@@ -10,6 +10,7 @@ use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
 use crate::types::bucket::Copies;
 use crate::types::ids::NodeId;
+use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::wire::layout_message::{LayoutReply, LayoutReport, LayoutRequest};
 use crate::wire::message::{Message, OpId};
@@ -62,7 +63,13 @@ impl SurveyOp {
         if !layout.is_joint() {
             let partitions_count = layout.step_partitions_count(step.me(), step.stored_bytes());
             let mut next = layout.after_reports(has_handed_over, partitions_count)?;
-            if !layout.chunk_holders().all(has_handed_over) {
+            let is_handed_over = layout.chunk_holders().all(has_handed_over);
+            invariant!(
+                step,
+                is_handed_over || next.lacks_copies_of_removed() || !layout.lacks_copies_of_removed(),
+                "rule T1: only a finished handover restores the budget after a removal"
+            );
+            if !is_handed_over {
                 next.remember_lost_disks(layout, &step.code_facts());
             }
             return Some(next);

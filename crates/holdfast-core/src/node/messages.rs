@@ -8,8 +8,8 @@ use super::NodeDispatch;
 use crate::anti_entropy::comparisons::compare::answer::{load_for_answer, serve_compare};
 use crate::anti_entropy::damage::chunk_repair::ChunkRepairOp;
 use crate::bodies::remove::{load_for_removal, serve_removal};
-use crate::bodies::repaired_copy::OfferRepairedCopyOp;
 use crate::bodies::serve::{load_for_piece, serve_piece};
+use crate::bodies::strays::note_if_repaired;
 use crate::bodies::write::serve_chunk_write;
 use crate::coordinators::go_ahead::GoAheadOp;
 use crate::origin::Origin;
@@ -266,7 +266,7 @@ impl NodeDispatch<'_> {
                 .anti_entropy_mut()
                 .gc_mut()
                 .sweep_later(partition, id, deadline_ms);
-            OfferRepairedCopyOp::spawn_if_damaged(self.step.replica_mut(), PieceId::of_copy(partition, id));
+            note_if_repaired(self.step.replica_mut(), PieceId::of_copy(partition, id));
         }
         self.step.chunks_mut().finish_change(token, result.is_ok());
         match self.step.chunks_mut().take_waiter(token) {

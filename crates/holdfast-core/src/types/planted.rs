@@ -323,7 +323,7 @@ pub enum Planted {
     /// Bug against D7: A merge drops a client's retry as an attempt of an earlier forwarding, together with the write
     /// that it replaced.
     RetryCoveredAsAttempt,
-    /// Bug against H3: The hint of a chunk is dropped while the chunk is still being written.
+    /// Bug against H3: A chunk leaves the worklist while it is still being written.
     ChunkInWritingStruckOff,
     /// Bug against D3: The repair of a damaged body overwrites the record instead of merging into it.
     RepairOverwritesRecord,

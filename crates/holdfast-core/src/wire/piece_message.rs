@@ -119,7 +119,8 @@ pub enum MakeOutcome {
     Pending,
     /// The piece cannot be built, because its chunk has no copy and too few fragments (rule E7).
     Short,
-    /// The home has not built the piece. [`Refusal::Absent`] means that too few pieces can be reached, and
-    /// [`Refusal::Overloaded`] that the sender should retry soon.
+    /// The home has not built the piece. [`Refusal::Absent`] means that too few pieces can be reached,
+    /// [`Refusal::Io`] that its disk or a source had an I/O error, [`Refusal::Damaged`] that the pieces do not fit
+    /// together, and [`Refusal::Overloaded`] that the sender should retry soon.
     Refused(Refusal),
 }

@@ -13,7 +13,7 @@ use holdfast_core::types::garbage::GcRequest;
 use holdfast_core::types::ids::{BucketId, NodeId, SYSTEM_BUCKET};
 use holdfast_core::types::storage::{ChunkHeader, Space};
 use holdfast_core::wire::layout_message::LayoutRequest;
-use holdfast_core::wire::message::{ComparisonSubject, Envelope, Message};
+use holdfast_core::wire::message::{Envelope, Message};
 
 use crate::checkers::chunks::confirmations::Confirmations;
 use crate::checkers::garbage::agreements::Agreements;
@@ -134,9 +134,6 @@ impl World {
         }
         match request {
             Message::Layout { ask, .. } => match &**ask {
-                LayoutRequest::Lacks(ComparisonSubject::Chunks, offered) => {
-                    indexes(&offered.rows, |(key, _)| self.lacks_offered_copy(member, key))
-                }
                 LayoutRequest::Report if self.holds_hints(member) => vec![0],
                 _ => Vec::new(),
             },

@@ -6,7 +6,7 @@
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
-use crate::traffic::catch_up::{CatchUp, Sites};
+use crate::traffic::catch_up::CatchUp;
 
 /// The bytes that may cross for each 100 missed bytes, and for each missed object.
 const CROSSED_PER_CENT_MAX: u64 = 130;
@@ -42,7 +42,6 @@ pub fn check(monitor: &mut Monitor, now_us: u64, catch_up: &CatchUp) {
         took_us > STARTING_US_MAX + (missed_bytes + overhead_bytes) * 1_000_000 / bytes_per_s
     };
     let found = is_below(share_min(catch_up)).then(|| catch_up.to_string());
-    let fault = fault.or((outage.sites == Sites::OneDiskEach).then_some(Exemption::ChunksPushedSingly));
     let excuse = fault.filter(|_| !is_below(EXCUSED_SHARE_MIN));
     monitor.report_unless(now_us, Promise::CatchUpFillsLink, found, excuse);
 }
@@ -51,7 +50,7 @@ pub fn check(monitor: &mut Monitor, now_us: u64, catch_up: &CatchUp) {
 mod tests {
     use super::*;
     use crate::trace::{Trace, TraceDetail};
-    use crate::traffic::catch_up::Outage;
+    use crate::traffic::catch_up::{Outage, Sites};
 
     fn broken(crossed_bytes: u64, took_us: Option<u64>) -> Vec<Promise> {
         broken_in(Sites::ThreeDisksEach, 100_000, crossed_bytes, took_us)
@@ -88,8 +87,5 @@ mod tests {
         assert_eq!(small(20_000_000, 20_000_000), []);
         assert_eq!(small(70_000_000, 20_000_000), [Promise::MissedBytesCrossOnce]);
         assert_eq!(small(20_000_000, 100_000_000), [Promise::CatchUpFillsLink]);
-        let chunks = |took_us| broken_in(Sites::OneDiskEach, 100_000, 11_000_000, Some(took_us));
-        assert_eq!(chunks(50_000_000), []);
-        assert_eq!(chunks(100_000_000), [Promise::CatchUpFillsLink]);
     }
 }

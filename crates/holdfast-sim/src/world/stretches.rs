@@ -15,6 +15,7 @@ use holdfast_core::types::member::facts::Trust;
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::link::Transfer;
 use holdfast_core::wire::message::{Envelope, Message, WritePurpose};
+use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::round_message::RoundRequest;
 
 use super::reach::Payload;
@@ -101,6 +102,7 @@ impl SlowStep {
             Message::Compare { .. } | Message::CompareReply { .. } => Self::Comparison,
             Message::Announce { .. } | Message::Announced { .. } => Self::Announcement,
             Message::GcRequest { .. } | Message::GcReply { .. } => Self::Collection,
+            Message::Piece { ask, .. } if matches!(**ask, PieceRequest::Confirm(_)) => Self::Handover,
             Message::Piece { .. } | Message::PieceReply { .. } => Self::Rebuild,
             Message::Round { ask, .. } => match **ask {
                 RoundRequest::Prepare { .. } | RoundRequest::Accept(..) => Self::Ballot,

@@ -108,13 +108,14 @@ impl WorklistLog {
 }
 
 impl World {
-    /// Whether a home's write of a hinted chunk fails. Few handoffs would meet a failing disk by chance.
+    /// Whether a home's write of a hinted or listed chunk fails. Few handoffs would meet a failing disk by chance.
     pub(super) fn fails_handoff(&mut self, monitor: &Monitor, member: usize, token: ChunkToken) -> bool {
         let may_fail = self.plan.has(FaultKind::ChunkErrors) && !self.healed && !monitor.has_real_jobs;
         let write = self.members[member].disk.worklists.pending.get(&token);
         let fails = write.is_some_and(|write| {
-            let mut hints = self.members.iter().flat_map(|of| of.disk.store.rows(Space::ChunkHints));
-            may_fail && write.listed_in.is_none() && hints.any(|(key, _)| names_chunk(key, write.header.id))
+            let stores = self.members.iter().map(|of| &of.disk.store);
+            let mut rows = stores.flat_map(|store| store.rows(Space::ChunkHints).chain(store.rows(Space::Strays)));
+            may_fail && write.listed_in.is_none() && rows.any(|(key, _)| names_chunk(key, write.header.id))
         }) && self.fault_rng.per_mille(FAILURES_PER_MILLE);
         if fails {
             let log = &mut self.members[member].disk.worklists;

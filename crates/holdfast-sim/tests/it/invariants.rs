@@ -10,7 +10,7 @@ use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Put, PutValue};
 
-use crate::members::{MINUTE_MS, edits};
+use crate::members::{MINUTE_MS, edits, is_confirm};
 use crate::one_key::{
     chunk, etags, four_nodes, has_chunk, must_put, place, put_without, row_of, sloppy_value, stored, value, write_chunk,
 };
@@ -87,7 +87,10 @@ fn a_former_home_keeps_what_the_present_ones_have_not_confirmed() {
         |cluster, [a, b, ..]| {
             must_put(cluster, 1, a, value("moved"));
             write_chunk(cluster, a);
-            cluster.loses = |_, _, message| matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Lacks(..)));
+            cluster.loses = |_, _, message| match message {
+                Message::Layout { ask, .. } => matches!(**ask, LayoutRequest::Lacks(..)),
+                _ => is_confirm(message),
+            };
             cluster
                 .change(b, edits(&[LayoutEdit::Drain(node_at(a))]))
                 .expect("chosen");

@@ -11,6 +11,7 @@ use holdfast_core::types::ids::{ChunkId, PartId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::message::Message;
+use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies, WriteChunk};
 use holdfast_store::memory::StoreEvent;
@@ -346,6 +347,61 @@ fn many_senders_together_keep_to_the_throttle_of_a_new_member() {
     assert_eq!(chunk_count(&cluster), 3 * 400);
 }
 
+#[test]
+fn a_growing_node_keeps_to_its_own_throttle_and_a_cancelled_change_drops_nothing() {
+    let mut cluster = cluster(1, 4, None);
+    write_chunks(&mut cluster, 200);
+    throttle(&mut cluster, BYTES_PER_S, 0);
+    cluster
+        .change(0, edits(&[1, 2, 3, 4].map(|at| Add(node_at(at)))))
+        .expect("chosen");
+    cluster.pass_ms(MINUTE_MS);
+    let bytes_per_s = ((chunk_count(&cluster) - 200) * CHUNK_BYTES) as u64 / 60;
+    assert!(
+        (BYTES_PER_S * 8 / 10..=BYTES_PER_S * 102 / 100).contains(&bytes_per_s),
+        "{bytes_per_s}"
+    );
+    assert_eq!(cluster.nodes[0].1.pieces().count(), 200);
+    cluster.change(0, edits(&[LayoutEdit::Cancel])).expect("chosen");
+    cluster.pass_ms(5 * MINUTE_MS);
+    assert_eq!((cluster.nodes[0].1.pieces().count(), chunk_count(&cluster)), (200, 200));
+}
+
+#[test]
+fn a_growing_node_settles_despite_a_corrupt_chunk() {
+    let mut cluster = cluster(1, 2, None);
+    write_chunks(&mut cluster, 3);
+    let copy = cluster.nodes[0].1.pieces().next().expect("a copy").id();
+    assert!(cluster.nodes[0].1.corrupt_piece(copy));
+    cluster
+        .change(0, edits(&[Add(node_at(1)), Add(node_at(2))]))
+        .expect("chosen");
+    cluster.pass_ms(MINUTE_MS);
+    assert!(!cluster.nodes[0].0.layout().is_joint());
+    assert_eq!(chunk_count(&cluster), 1 + 3 * 2);
+}
+
+#[test]
+fn the_bytes_that_are_left_count_each_chunk_once_and_keep_falling() {
+    let mut cluster = cluster(5, 0, None);
+    write_chunks(&mut cluster, 400);
+    throttle(&mut cluster, BYTES_PER_S, 0);
+    let all = (cluster.nodes[4].1.pieces().count() * CHUNK_BYTES) as u64;
+    cluster.change(0, edits(&[Drain(node_at(4))])).expect("chosen");
+    let mut samples = Vec::new();
+    for _ in 0..50 {
+        cluster.pass_ms(3_000);
+        let left = cluster.nodes.iter().map(|(node, _)| node.move_progress().1.bytes_left);
+        samples.extend(Some(left.sum::<u64>()).filter(|bytes| *bytes > 0));
+    }
+    assert_eq!(members(&cluster, 0), [0, 1, 2, 3]);
+    assert!(samples[0].abs_diff(all) <= all / 10, "{all}: {samples:?}");
+    assert!(
+        samples.len() >= 10 && samples.windows(3).all(|three| three[0] > three[2]),
+        "{samples:?}"
+    );
+}
+
 /// Each removal is harmless by the present homes, but together they would drop chunks.
 #[test]
 fn a_second_dead_member_stays_while_the_chunks_of_the_first_are_being_copied() {
@@ -410,7 +466,7 @@ fn with_a_skipped_copy() -> (SmallCluster, PieceId) {
     let copy = cluster.nodes[1].1.pieces().next().expect("a copy").id();
     assert!(cluster.nodes[1].1.corrupt_piece(copy));
     cluster.loses =
-        |from, _, message| from == 0 && matches!(message, Message::WriteChunk { .. } | Message::PieceReply { .. });
+        |from, _, message| is_request_of_0(from, message) || from == 0 && matches!(message, Message::PieceReply { .. });
     cluster.change(0, edits(&[replace(0, 3)])).expect("chosen");
     cluster.pass_ms(MINUTE_MS);
     assert_eq!(cluster.nodes[1].0.move_progress().0, HandoverStage::Done);
@@ -422,12 +478,12 @@ fn holders(cluster: &SmallCluster, copy: PieceId) -> [bool; 3] {
     [1, 2, 3].map(|at| cluster.nodes[at].1.has_chunk(copy.partition, copy.chunk))
 }
 
-const fn is_offer_or_write_of_0(from: usize, to: usize, message: &Message) -> bool {
-    match message {
-        Message::WriteChunk { .. } => from == 0,
-        Message::Piece { .. } => from == 1 && to > 1,
-        _ => false,
-    }
+const fn is_request_of_0(from: usize, message: &Message) -> bool {
+    from == 0 && matches!(message, Message::WriteChunk { .. } | Message::Piece { .. })
+}
+
+pub(crate) fn is_confirm(message: &Message) -> bool {
+    matches!(message, Message::Piece { ask, .. } if matches!(**ask, PieceRequest::Confirm(_)))
 }
 
 /// After the repair 1 no longer counted as a loss, so removing 0 left one copy under a budget of one.
@@ -439,9 +495,7 @@ fn the_repair_of_a_skipped_copy_restarts_the_handover() {
         if cut_when_repaired == Some(false) {
             cluster.cut_power(1);
         }
-        cluster.loses = |from, to, message| {
-            matches!(message, Message::WriteChunk { .. }) || is_offer_or_write_of_0(from, to, message)
-        };
+        cluster.loses = |from, _, message| is_request_of_0(from, message) || is_confirm(message);
         let is_repaired = (0..600).any(|_| {
             cluster.pass_ms(1_000);
             holders(&cluster, copy)[0]
@@ -451,8 +505,10 @@ fn the_repair_of_a_skipped_copy_restarts_the_handover() {
             assert_eq!(holders(&cluster, copy), [true, false, false]);
             cluster.cut_power(1);
         }
-        cluster.loses = is_offer_or_write_of_0;
+        assert_ne!(cluster.nodes[1].0.move_progress().0, HandoverStage::Done);
+        cluster.loses = |from, _, message| is_request_of_0(from, message);
         cluster.pass_ms(MINUTE_MS);
+        assert_eq!(cluster.nodes[1].0.move_progress().0, HandoverStage::Done);
         assert_eq!(holders(&cluster, copy), [true; 3], "{cut_when_repaired:?}");
     }
 }
@@ -470,11 +526,18 @@ fn a_handover_that_skipped_a_copy_repeats_after_a_power_cut() {
 
 #[test]
 fn a_repaired_copy_is_offered_to_the_other_homes() {
-    let (mut cluster, copy) = with_a_skipped_copy();
-    // The handover sends copies, whereas an offer has the homes fetch them.
-    cluster.loses = |_, _, message| matches!(message, Message::WriteChunk { .. });
-    cluster.pass_ms(10 * MINUTE_MS);
-    assert_eq!(holders(&cluster, copy), [true; 3]);
+    let mut cluster = cluster(3, 0, None);
+    cluster.loses_comparisons = true;
+    cluster.loses = |_, to, message| to == 2 && matches!(message, Message::WriteChunk { .. });
+    write_chunks(&mut cluster, 1);
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(chunk_count(&cluster), 2);
+    let copy = cluster.nodes[1].1.pieces().next().expect("a copy").id();
+    assert!(cluster.nodes[1].1.corrupt_piece(copy));
+    cluster.repair(1);
+    cluster.pass_ms(MINUTE_MS);
+    assert!(cluster.nodes[2].1.has_chunk(copy.partition, copy.chunk));
+    assert_eq!(cluster.nodes[1].0.piece_stats().strays, 0);
 }
 
 /// Only copies that other members had sent restarted the handover, so a coordinator kept its own.
@@ -490,7 +553,7 @@ fn a_coordinator_hands_over_the_copy_that_its_disk_finishes_late() {
     write_chunks(&mut cluster, 30);
     cluster.change(0, edits(&[Add(node_at(3))])).expect("chosen");
     cluster.pass_ms(MINUTE_MS);
-    assert_eq!(chunk_count(&cluster), 3 * 30);
+    assert_ne!(cluster.nodes[0].0.move_progress().0, HandoverStage::Done);
     cluster.resume_chunks();
     cluster.pass_ms(MINUTE_MS);
     assert_eq!(chunk_count(&cluster), 3 * 30);

@@ -56,12 +56,19 @@ impl GatherInParts {
         self.present.wake_us(now_us)
     }
 
+    pub(in crate::bodies) const fn has_met_io_error(&self) -> bool {
+        self.present.has_met_io_error
+    }
+
     /// Like [`Gather::handle`].
     pub(in crate::bodies) fn handle(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Outcome {
         match self.present.handle(step, event)? {
             Ok(part) => self.earlier.push(part),
             Err(GatherFault::Short) if self.halve(step) => {}
-            Err(GatherFault::Short) if self.has_skipped_own_piece(step) => return Some(Err(GatherFault::Unreadable)),
+            Err(GatherFault::Short) if self.has_skipped_own_piece(step) => {
+                self.present.has_met_io_error = true;
+                return Some(Err(GatherFault::Unreadable));
+            }
             Err(fault) => return Some(Err(fault)),
         }
         let Some(range) = self.later.pop() else {

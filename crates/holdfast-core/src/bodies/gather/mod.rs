@@ -91,6 +91,8 @@ pub(super) struct Gather {
     unusable: Vec<(NodeId, Piece)>,
     /// Some pieces that this read cannot use may be intact, so its failure does not prove that the chunk is lost.
     has_doubts: bool,
+    /// A piece or an index entry had an I/O error, so a retry may succeed.
+    has_met_io_error: bool,
     has_met_conflict: bool,
     /// A piece is unusable because of a checksum mismatch, so its other blocks may be intact.
     has_met_damage: bool,
@@ -118,6 +120,7 @@ impl Gather {
             sources,
             unusable: Vec::new(),
             has_doubts: false,
+            has_met_io_error: false,
             has_met_conflict: false,
             has_met_damage: false,
             hedges: 0,
@@ -268,7 +271,7 @@ impl Gather {
                 Ok(held) => self.take_held(step, node, held),
                 Err(Refusal::Damaged) => {}
                 Err(Refusal::Overloaded) => self.survey.note_disturbance(),
-                Err(_) => self.has_doubts = true,
+                Err(_) => (self.has_doubts, self.has_met_io_error) = (true, true),
             },
             _ => {}
         }
@@ -302,6 +305,7 @@ impl Gather {
             }
             other => {
                 self.has_doubts |= other != Err(Refusal::Damaged);
+                self.has_met_io_error |= other == Err(Refusal::Io);
                 self.has_met_damage |= other == Err(Refusal::Damaged);
                 self.exclude(node, piece);
             }

@@ -1,8 +1,9 @@
 //! Sees to it that the homes of some chunks on this disk have their pieces, and then drops this disk's
 //! strays (rules E5 to E8). The handover, the worklist of strays and comparisons use it, a page at a time.
+//! No other code gives a home a piece that it has missed.
 //!
 //! 1. Each home is asked which pieces it can confirm.
-//! 2. It is asked to make the others, up to 32 at a time.
+//! 2. It is asked to make the others, within a window that adapts to its answers.
 //! 3. If a chunk turns out to be short or unreadable, the homes of its key are asked whether they name it.
 //! 4. The strays that all homes have confirmed are dropped. `offer.rs` decides that.
 //!
@@ -19,22 +20,20 @@ use crate::bodies::placement::Placement;
 use crate::layout::LayoutStamp;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::keys::chunk_key;
-use crate::replica::chunks::make_queue::BEGUN_MAX;
+use crate::replica::chunks::make_queue::weight;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
 use crate::types::erasure::{ChecksumsDigest, Piece};
 use crate::types::event::ClusterEvent;
 use crate::types::garbage::{GcReply, GcRequest};
-use crate::types::ids::{ChunkId, NodeId, ObjectKey, PartId, Partition};
+use crate::types::ids::{ChunkId, NodeId, ObjectKey, PartId};
 use crate::types::invariant::DeletionCheck;
 use crate::types::place::Place;
 use crate::types::storage::StoredChunk;
+use crate::wire::link::TRANSIT_US_MAX;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{OperationEvent, RESEND_MS};
 use crate::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest, WantedPiece};
-
-/// The most chunks in one page that is offered to their homes.
-pub(crate) const CHUNKS_MAX: usize = 128;
 
 /// How often a request is sent before its member is skipped for this page of chunks. That takes most of a minute,
 /// because the member's disk serves clients first, and one unfinished page repeats the scan of all chunks.
@@ -43,11 +42,14 @@ const QUESTIONS_MAX: u32 = 16;
 /// The limit of the exponential backoff between two sendings of a request, in milliseconds.
 const QUESTION_PAUSE_MS_MAX: u64 = 3_000;
 
-/// The fewest pieces that a busy home is asked to make at once, so that it fetches one while it syncs another.
-const WINDOW_MIN: usize = 2;
+/// The window of a busy home, in units of [`weight`]: two full chunks, so that it fetches one while it syncs another.
+/// A far home begins with it, because its link may be thin.
+const WINDOW_MIN: u32 = 128;
 
-/// The pieces that a home is first asked to make at once. Many members may ask it, so this grows only with success.
-const WINDOW_FIRST: usize = 8;
+/// The first window of a near home. Many members may ask it, so this grows only with success.
+const WINDOW_FIRST: u32 = 512;
+
+const WINDOW_MAX: u32 = 2_048;
 
 /// A home that is making a piece is asked again after this long, in milliseconds.
 const MAKE_WAIT_MS: u64 = 3_000;
@@ -58,17 +60,15 @@ const BUSY_PAUSE_MS: u64 = 20;
 /// A home that answers "busy" this often in a row is skipped for the rest of the page of chunks.
 const REFUSALS_MAX: u32 = 30;
 
-/// Whether a chunk has nothing to do with erasure codes: its homes keep copies, and this disk has no fragment of it.
-pub(crate) fn is_plain_copy(placement: Placement<'_>, chunk: &StoredChunk) -> bool {
-    placement.code().is_none() && chunk.pieces.iter().all(|stored| stored.piece == Piece::Copy)
-}
-
 /// Whether a [`PieceHandover`] restores the missing pieces on all homes or on one, or only counts them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Scope {
     /// All homes fetch or rebuild their missing pieces, and then this disk drops its strays.
-    Everything,
-    /// A dry run, which only counts the bytes of the pieces that homes lack.
+    Worklist,
+    /// Like [`Self::Worklist`], but under this member's throttle, and only for the homes of the settled layout (rule
+    /// L5).
+    Handover,
+    /// A dry run of [`Self::Handover`], which only counts the bytes of the pieces that homes lack.
     Count,
     /// Only the given home fetches or rebuilds its missing pieces, and this disk keeps its strays.
     Home(NodeId),
@@ -83,13 +83,21 @@ pub(crate) struct PageOutcome {
     pub(crate) left_keys: Vec<ObjectKey>,
     /// A home for which the handover of some chunks is still waiting.
     pub(crate) waits_for: Option<NodeId>,
-    /// Bytes of the pieces that homes still lack.
+    /// Bytes of the pieces that homes still lack, as far as this member counts them.
     pub(crate) lacking_bytes: u64,
     pub(crate) made: u64,
-    pub(crate) made_bytes: u64,
     pub(crate) dropped: u64,
+    /// In [`Scope::Home`]: the copies that the home could not fetch, because this disk had an I/O error (rule E8).
+    pub(crate) failed_reads: u64,
+    /// The home of [`Scope::Home`] was down, silent or refusing, so further pages would fail, too.
+    pub(crate) has_given_up: bool,
+    pub(crate) is_home_full: bool,
+    /// The chunks of which all homes have confirmed their pieces, and this disk has no stray.
+    pub(crate) at_rest: BTreeSet<ChunkId>,
     /// The chunks that have too few pieces left and belong to no object or upload. The sweep collects them (rule D10).
-    pub(crate) abandoned: Vec<(Partition, ChunkId)>,
+    pub(crate) abandoned: BTreeSet<ChunkId>,
+    /// The chunks whose unconfirmed homes are all down.
+    pub(crate) awaiting_return: BTreeSet<ChunkId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -101,22 +109,28 @@ enum Stage {
 }
 
 /// The flow control for one home, which adapts to its answers to requests to fetch or rebuild pieces.
+#[derive(Default)]
 struct Pace {
-    /// How many pieces the home is asked to fetch or rebuild concurrently.
-    window: usize,
+    /// The [`weight`] of the pieces that the home is asked to fetch or rebuild concurrently.
+    window: u32,
     silences: u32,
     refusals: u32,
     not_before_us: u64,
+    /// When a request first timed out after the home's last final answer. A hung disk answers "pending" for ever.
+    overdue_since_us: Option<u64>,
 }
 
-impl Default for Pace {
-    fn default() -> Self {
+impl Pace {
+    fn new(is_far: bool) -> Self {
         Self {
-            window: WINDOW_FIRST,
-            silences: 0,
-            refusals: 0,
-            not_before_us: 0,
+            window: if is_far { WINDOW_MIN } else { WINDOW_FIRST },
+            ..Self::default()
         }
+    }
+
+    fn is_exhausted(&self, now_us: u64) -> bool {
+        let is_hung = (self.overdue_since_us).is_some_and(|since_us| since_us + TRANSIT_US_MAX <= now_us);
+        is_hung || self.silences >= QUESTIONS_MAX || self.refusals >= REFUSALS_MAX
     }
 }
 
@@ -134,6 +148,10 @@ pub(crate) struct PieceHandover {
     silent: BTreeSet<NodeId>,
     paces: BTreeMap<NodeId, Pace>,
     outcome: PageOutcome,
+    /// The bytes of the pieces that homes have made. The owner may reset it.
+    pub(crate) made_bytes: u64,
+    /// When this member's throttle lets a handover ask for the next copy, in monotonic microseconds (rule K5).
+    pub(crate) next_turn_us: u64,
     /// When [`OperationEvent::Timer`] is due, in monotonic microseconds.
     pub(crate) wake_us: u64,
 }
@@ -141,24 +159,18 @@ pub(crate) struct PieceHandover {
 impl PieceHandover {
     /// Prepares to offer `chunks` to their homes. Nothing is sent before the first event. `op` must be a new id.
     pub(crate) fn new(step: &ReplicaStep<'_>, op: OpId, chunks: Vec<StoredChunk>, scope: Scope) -> Self {
-        let (count, mut offers) = (chunks.len(), Vec::new());
+        let (mut outcome, mut offers) = (PageOutcome::default(), Vec::new());
         for chunk in chunks {
-            let placement = Placement::of_header(step.buckets(), &chunk.header);
-            offers.extend(placement.map(|placement| Offer::new(step.me(), placement, chunk)));
-        }
-        if let Scope::Home(only) = scope {
-            offers
-                .iter_mut()
-                .for_each(|offer| offer.homes.retain(|home| home.node == only));
+            match Placement::of_header(step.buckets(), &chunk.header) {
+                Some(placement) => offers.extend(Offer::new(step, placement, chunk, scope)),
+                None => outcome.left += 1,
+            }
         }
         Self {
             op,
             scope,
             stamp: step.layout().stamp(),
-            outcome: PageOutcome {
-                left: (count - offers.len()) as u64,
-                ..PageOutcome::default()
-            },
+            outcome,
             awaited: offers
                 .iter()
                 .flat_map(|offer| &offer.homes)
@@ -169,8 +181,17 @@ impl PieceHandover {
             questions: 0,
             silent: BTreeSet::new(),
             paces: BTreeMap::new(),
+            made_bytes: 0,
+            next_turn_us: 0,
             wake_us: 0,
         }
+    }
+
+    /// The bytes that homes still lack of this page, as far as this member counts them. `None` until they have
+    /// answered.
+    pub(crate) fn lacking_bytes(&self, block_bytes: u32) -> Option<u64> {
+        let bytes = self.offers.iter().map(|offer| offer.lacking_bytes(block_bytes));
+        (self.stage != Stage::Confirm).then(|| bytes.sum())
     }
 
     /// Handles one event, and returns the outcome once the page of chunks is finished.
@@ -211,6 +232,7 @@ impl PieceHandover {
     fn advance(&mut self, step: &mut ReplicaStep<'_>) -> Option<PageOutcome> {
         if self.stage == Stage::Confirm && self.has_asked_all(step) {
             self.stage = Stage::Make;
+            self.offers.iter_mut().for_each(|offer| offer.choose_counter(step));
         }
         if self.stage == Stage::Make && (self.scope == Scope::Count || self.has_made_all(step)) {
             // Mark unreadable chunks as lacking pieces only now, or the other homes would not have tried a rebuild.
@@ -218,6 +240,7 @@ impl PieceHandover {
                 offer.is_unreadable = offer.shortage.is_none();
                 offer.shortage = Some(Shortage::Unexplained);
             }
+            self.outcome.has_given_up = matches!(self.scope, Scope::Home(home) if self.silent.contains(&home));
             let asked = self.short_parts(step).into_iter();
             self.awaited = asked.flat_map(|(place, _)| step.buckets().homes_of(&place)).collect();
             (self.stage, self.questions, self.silent) = (Stage::Explain, 0, BTreeSet::new());
@@ -290,8 +313,9 @@ impl PieceHandover {
 
     /// Asks a home to make its next pieces. Returns when to check on it again, or `None` if it is given up.
     fn ask_to_make(&mut self, step: &mut ReplicaStep<'_>, node: NodeId) -> Option<u64> {
-        let (now_us, pace) = (step.now().mono_us, self.paces.entry(node).or_default());
-        if pace.silences >= QUESTIONS_MAX || pace.refusals >= REFUSALS_MAX || !step.is_up(node) {
+        let (now_us, block_bytes) = (step.now().mono_us, step.config().block_bytes);
+        let pace = self.paces.entry(node).or_insert_with(|| Pace::new(step.is_far(node)));
+        if pace.is_exhausted(now_us) || !step.is_up(node) {
             self.give_up(node);
             return None;
         }
@@ -309,25 +333,31 @@ impl PieceHandover {
             let Some(home) = offer.homes.iter_mut().find(|home| home.node == node) else {
                 continue;
             };
+            // A home of release 0.5.0 does not throttle its fetches in a joint layout, and a sender's link counts, too.
+            let is_throttled = self.scope == Scope::Handover && home.piece == Piece::Copy;
             let due_us = match home.state {
                 HomeState::Making(asked_us) => asked_us + MAKE_WAIT_MS * 1_000,
+                HomeState::Lacks if is_throttled => pace.not_before_us.max(self.next_turn_us),
                 HomeState::Lacks => pace.not_before_us,
                 _ => continue,
             };
-            making += 1;
+            let (wanted, is_first) = (WantedPiece::of(&offer.chunk.header, home.piece), making == 0);
+            making += weight(&wanted, block_bytes);
             if now_us < due_us {
                 wake_us = wake_us.min(due_us);
                 continue;
             }
             if home.state != HomeState::Lacks {
                 // The home is slow or silent. Count one timeout for the whole batch of pieces, not one for each.
-                (pace.window, pace.silences) = (WINDOW_MIN, pace.silences + u32::from(making == 1));
+                (pace.window, pace.silences) = (WINDOW_MIN, pace.silences + u32::from(is_first));
+                pace.overdue_since_us.get_or_insert(now_us);
+            } else if is_throttled {
+                self.next_turn_us = (step.now()).after_us(step.layout().move_us(step.me(), wanted.chunk_length.into()));
             }
             (home.state, wake_us) = (
                 HomeState::Making(now_us),
                 wake_us.min(step.now().after_ms(MAKE_WAIT_MS)),
             );
-            let wanted = WantedPiece::of(&offer.chunk.header, home.piece);
             step.ask_about_piece(node, self.op, PieceRequest::Make(wanted, offer.chunk.pieces.clone()));
         }
         Some(wake_us)
@@ -344,6 +374,7 @@ impl PieceHandover {
         };
         let pace = self.paces.entry(from).or_default();
         pace.silences = 0;
+        pace.overdue_since_us.take_if(|_| outcome != MakeOutcome::Pending);
         home.state = match outcome {
             MakeOutcome::Pending => return,
             MakeOutcome::Confirmed(digest) => HomeState::Confirmed(digest),
@@ -357,7 +388,10 @@ impl PieceHandover {
                 HomeState::Lacks
             }
             // Give up a home that is full or abstains, because it would refuse every further piece.
-            MakeOutcome::Refused(Refusal::DiskFull | Refusal::Abstains) => return self.give_up(from),
+            MakeOutcome::Refused(refusal @ (Refusal::DiskFull | Refusal::Abstains)) => {
+                self.outcome.is_home_full |= refusal == Refusal::DiskFull;
+                return self.give_up(from);
+            }
             MakeOutcome::Short => {
                 // Record now that the chunk lacks pieces, because a salvage may supply them before this page ends.
                 step.chunks_mut().pieces_mut().note_short(chunk);
@@ -366,22 +400,26 @@ impl PieceHandover {
             }
             // An unreachable chunk may be from an upload whose member died. It must not block a refill, for which that
             // member's removal waits.
-            MakeOutcome::Refused(Refusal::Absent) if matches!(self.scope, Scope::Home(_)) => {
+            MakeOutcome::Refused(Refusal::Absent) if !offer.is_plain && matches!(self.scope, Scope::Home(_)) => {
                 (offer.shortage, offer.is_out_of_reach) = (Some(Shortage::Unexplained), true);
                 HomeState::Unknown
             }
-            // A leaving member must not skip an unreadable chunk: the errors may end, and an upload may yet use it.
-            MakeOutcome::Refused(Refusal::Damaged) if step.layout().is_serving(step.me()) => {
+            // A retry cannot mend fragments that do not fit together, but a leaving member must not abandon them. An
+            // I/O error may end, and an upload may yet name the chunk, so that never excuses it.
+            MakeOutcome::Refused(Refusal::Damaged) if !offer.is_plain && step.layout().is_serving(step.me()) => {
                 offer.is_unreadable = true;
                 HomeState::Unknown
             }
             MakeOutcome::Refused(_) => HomeState::Unknown,
         };
         if matches!(home.state, HomeState::Confirmed(_) | HomeState::Holds) {
-            (pace.refusals, pace.window) = (0, BEGUN_MAX.min(pace.window + 1));
+            let (wanted, block_bytes) = (
+                WantedPiece::of(&offer.chunk.header, home.piece),
+                step.config().block_bytes,
+            );
+            (pace.refusals, pace.window) = (0, WINDOW_MAX.min(pace.window + weight(&wanted, block_bytes)));
             self.outcome.made += 1;
-            self.outcome.made_bytes +=
-                u64::from(home.piece.length(offer.chunk.header.length, step.config().block_bytes));
+            self.made_bytes += u64::from(home.piece.length(wanted.chunk_length, block_bytes));
         }
     }
 
@@ -425,7 +463,7 @@ impl PieceHandover {
                 step.tell(ClusterEvent::ChunkShort { of });
             } else if silent_count == 0 {
                 offer.shortage = Some(Shortage::Unnamed);
-                self.outcome.abandoned.push((header.partition, header.id));
+                self.outcome.abandoned.insert(header.id);
             }
         }
     }
@@ -443,8 +481,20 @@ impl PieceHandover {
             if offer.has_conflict(step) {
                 note_conflict(step, header.owner.bucket, header.id);
             }
+            if offer.is_kept && offer.is_corrupt_copy(step) {
+                step.layouts_mut().note_skipped_copy();
+            }
+            self.outcome.at_rest.extend(offer.is_at_rest().then_some(header.id));
+            (self.outcome.awaiting_return).extend(offer.awaits_only_down_homes(step).then_some(header.id));
             let is_left = if is_for_one {
-                awaited.is_some() && offer.shortage.is_none()
+                // A copy that this disk cannot read counts as its damage, or one bad sector would prolong a refill for
+                // ever.
+                let (is_missing, is_doubted) = (
+                    awaited.is_some() && offer.shortage.is_none(),
+                    offer.is_doubted_copy(step),
+                );
+                self.outcome.failed_reads += u64::from(is_missing && is_doubted);
+                is_missing && !is_doubted && !offer.is_corrupt_copy(step)
             } else {
                 let droppable = offer.droppable(step);
                 let is_safe = droppable
@@ -460,10 +510,7 @@ impl PieceHandover {
                 !may_drop || offer.holds_up_handover(step)
             };
             if is_left {
-                let has_none = |home: &&offer::Home| !matches!(home.state, HomeState::Confirmed(_) | HomeState::Holds);
-                let lacking = offer.homes.iter().filter(has_none);
-                let bytes = lacking.map(|home| home.piece.length(header.length, step.config().block_bytes));
-                self.outcome.lacking_bytes += bytes.map(u64::from).sum::<u64>();
+                self.outcome.lacking_bytes += offer.lacking_bytes(step.config().block_bytes);
                 self.outcome.left += 1;
                 self.outcome.left_keys.push(header.owner.clone());
                 let is_stuck = |node: &NodeId| offer.home(*node).is_some_and(|home| home.state != HomeState::Lacks);

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use crate::bodies::piece_handover::Scope;
 use crate::bodies::placement::Placement;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
@@ -28,6 +29,12 @@ pub(super) struct Home {
     pub(super) state: HomeState,
 }
 
+impl Home {
+    pub(super) const fn is_confirmed(&self) -> bool {
+        matches!(self.state, HomeState::Confirmed(_))
+    }
+}
+
 /// Whether any object or upload still needs a chunk that has too few pieces left to be rebuilt (rule E7).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Shortage {
@@ -45,8 +52,14 @@ pub(super) struct Offer {
     pub(super) shortage: Option<Shortage>,
     /// The chunk's missing pieces may still exist, because some members are away.
     pub(super) is_out_of_reach: bool,
-    /// The chunk may not be lost: some of its pieces exist, but cannot be read or do not fit together.
+    /// The chunk may not be lost: enough of its pieces exist, but they do not fit together.
     pub(super) is_unreadable: bool,
+    /// The chunk has nothing to do with erasure codes: its homes keep copies, and this disk has no fragment of it.
+    pub(super) is_plain: bool,
+    /// A handover offers a plain copy that this disk keeps: as its home, or because a joint layout may be cancelled.
+    pub(super) is_kept: bool,
+    /// This member's progress counts what the homes lack of the chunk. See [`Self::choose_counter`].
+    pub(super) is_counted: bool,
     own_piece: Option<Piece>,
     has_empty_slot: bool,
     /// The number of pieces that are needed to rebuild the chunk: 1 for copies.
@@ -54,21 +67,58 @@ pub(super) struct Offer {
 }
 
 impl Offer {
-    pub(super) fn new(me: NodeId, placement: Placement<'_>, chunk: StoredChunk) -> Self {
+    /// Returns `None` if `scope` leaves the chunk out.
+    pub(super) fn new(
+        step: &ReplicaStep<'_>,
+        placement: Placement<'_>,
+        chunk: StoredChunk,
+        scope: Scope,
+    ) -> Option<Self> {
+        let is_plain = placement.code().is_none() && chunk.pieces.iter().all(|stored| stored.piece == Piece::Copy);
+        let (is_handover, is_joint) = (
+            matches!(scope, Scope::Handover | Scope::Count),
+            step.layout().is_joint(),
+        );
+        let is_asked = |node: &NodeId| match scope {
+            Scope::Home(only) => *node == only,
+            _ => !(is_handover && is_joint) || placement.settled_homes().contains(node),
+        };
         let home = |(piece, node): (Piece, Option<NodeId>)| {
-            let (node, state) = (node?, HomeState::Unknown);
+            let (node, state) = (node.filter(is_asked)?, HomeState::Unknown);
             Some(Home { node, piece, state })
         };
-        Self {
+        // Coded chunks wait for the settled layout, because slots change only then (rule E2).
+        (is_plain || !(is_handover && is_joint)).then(|| Self {
             chunk,
             homes: placement.pieces().filter_map(home).collect(),
             shortage: None,
             is_out_of_reach: false,
             is_unreadable: false,
-            own_piece: placement.piece_of(me),
+            is_plain,
+            is_kept: is_plain && is_handover && (is_joint || placement.is_home(step.me())),
+            is_counted: false,
+            own_piece: placement.piece_of(step.me()),
             has_empty_slot: placement.pieces().any(|(_, home)| home.is_none()),
             k: placement.code().map_or(1, |code| code.k().into()),
-        }
+        })
+    }
+
+    /// All holders offer a chunk, but the sum of their progress must count it once. So the first home that has
+    /// confirmed its piece counts it, or else every holder. A joining member hands over nothing yet, so it counts
+    /// nothing.
+    pub(super) fn choose_counter(&mut self, step: &ReplicaStep<'_>) {
+        let layout = step.layout();
+        let hands_over = |node: NodeId| !layout.is_joint() || layout.old_members().any(|old| old == node);
+        let first = (self.homes.iter()).find(|home| home.is_confirmed() && hands_over(home.node));
+        self.is_counted = first.is_none_or(|home| home.node == step.me());
+    }
+
+    /// The bytes of the pieces that the homes may lack, if this member counts them.
+    pub(super) fn lacking_bytes(&self, block_bytes: u32) -> u64 {
+        let lacks = |home: &&Home| self.is_counted && !home.is_confirmed() && home.state != HomeState::Holds;
+        let lengths =
+            (self.homes.iter().filter(lacks)).map(|home| home.piece.length(self.chunk.header.length, block_bytes));
+        lengths.map(u64::from).sum()
     }
 
     pub(super) fn home(&self, node: NodeId) -> Option<&Home> {
@@ -96,8 +146,7 @@ impl Offer {
 
     /// Whether a home has confirmed a piece whose checksums differ from those of a piece on this disk (rule E4).
     pub(super) fn has_conflict(&self, step: &ReplicaStep<'_>) -> bool {
-        let is_confirmed = |home: &&Home| matches!(home.state, HomeState::Confirmed(_));
-        let mut confirmed = self.homes.iter().filter(is_confirmed);
+        let mut confirmed = self.homes.iter().filter(|home| home.is_confirmed());
         confirmed.any(|home| self.chunk.pieces.iter().any(|own| !Self::confirms(step, home, own)))
     }
 
@@ -110,7 +159,7 @@ impl Offer {
                 || step.is_planted(Planted::DropAtWriteQuorum) && confirming().count() > self.k
                 || step.is_planted(Planted::DropWhenOwnPieceMoved) && confirming().any(|home| home.piece == stray.piece)
         };
-        let strays = self.strays().filter(may_drop);
+        let strays = self.strays().filter(|_| !self.is_kept).filter(may_drop);
         strays.map(|stray| self.chunk.header.piece_id(stray.piece)).collect()
     }
 
@@ -137,13 +186,42 @@ impl Offer {
         self.homes.iter().find(is_awaited).map(|home| home.node)
     }
 
+    /// Whether this disk has no stray of the chunk, and all homes have confirmed their pieces.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.strays().next().is_none() && self.homes.iter().all(Home::is_confirmed)
+    }
+
+    /// Whether nothing can be done for the chunk until a home returns.
+    pub(super) fn awaits_only_down_homes(&self, step: &ReplicaStep<'_>) -> bool {
+        let mut unconfirmed = self.homes.iter().filter(|home| !home.is_confirmed()).peekable();
+        unconfirmed.peek().is_some() && unconfirmed.all(|home| !step.is_up(home.node))
+    }
+
+    /// Whether this disk's only piece of the chunk is a copy that has failed its checksum.
+    pub(super) fn is_corrupt_copy(&self, step: &ReplicaStep<'_>) -> bool {
+        self.is_plain
+            && step
+                .chunks()
+                .pieces()
+                .is_corrupt(self.chunk.header.piece_id(Piece::Copy))
+    }
+
+    /// Whether this disk's only piece of the chunk is a copy whose last read had an I/O error.
+    pub(super) fn is_doubted_copy(&self, step: &ReplicaStep<'_>) -> bool {
+        self.is_plain
+            && step
+                .chunks()
+                .pieces()
+                .is_doubted(self.chunk.header.piece_id(Piece::Copy))
+    }
+
     /// Whether the homes have all that is intact of a short chunk on this disk (rule U2). A damaged piece cannot move. It
     /// is left behind only if a home has a piece or knows of damage, so that the cluster still reports the loss. This
     /// node's own repair must have failed, too, because a home of release 0.5.0 does not join the blocks of damaged pieces.
     fn do_remains_stay(&self, step: &ReplicaStep<'_>) -> bool {
         let knows_of_loss = |home: &Home| {
             let facts = step.membership().gossip.facts_of(home.node);
-            matches!(home.state, HomeState::Confirmed(_)) || facts.is_some_and(|facts| facts.pieces.is_damaged)
+            home.is_confirmed() || facts.is_some_and(|facts| facts.pieces.is_damaged)
         };
         self.strays().all(|stray| {
             let (id, pieces) = (self.chunk.header.piece_id(stray.piece), step.chunks().pieces());
@@ -157,6 +235,9 @@ impl Offer {
     /// Waiting cannot mend missing pieces, conflicting checksums or an empty slot. A serving member keeps its pieces,
     /// so those problems hold up only a leaving member, whose pieces would be lost.
     pub(super) fn holds_up_handover(&self, step: &ReplicaStep<'_>) -> bool {
+        if self.is_kept {
+            return self.holds_up_as_kept_copy(step);
+        }
         let is_leaving = !step.layout().is_serving(step.me());
         match self.shortage {
             Some(Shortage::Unnamed) => false,
@@ -167,5 +248,19 @@ impl Offer {
                     || is_leaving && (self.has_conflict(step) || self.homes.len() < self.k)
             }
         }
+    }
+
+    /// A corrupt copy holds up nothing, because no intact one may be left, and its member counts as a loss (rule R5). A
+    /// home that is down gets the chunk by a comparison. But the end of the handover restores the budget, so enough
+    /// homes must have confirmed it (rule T1).
+    fn holds_up_as_kept_copy(&self, step: &ReplicaStep<'_>) -> bool {
+        let (layout, copies) = (
+            step.layout(),
+            self.homes.iter().filter(|home| home.is_confirmed()).count(),
+        );
+        let needs_all =
+            layout.is_joint() || layout.is_moving_chunks() && copies < layout.copies_for_budget(self.homes.len());
+        let is_awaited = |home: &Home| !home.is_confirmed() && (needs_all || step.is_up(home.node));
+        self.homes.iter().any(is_awaited) && !self.is_corrupt_copy(step)
     }
 }

@@ -1,4 +1,4 @@
-//! Reads the next page of a handover's scan of the disk, and plans which rows and chunks are offered to which homes.
+//! Reads the next page of a handover's scan of the disk, and plans which rows are offered to which homes.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -49,8 +49,7 @@ impl HandoverOp {
                 .flat_map(|offer| &offer.homes)
                 .map(|(home, _)| *home)
                 .collect();
-            self.tasks
-                .extend(homes.into_iter().filter(|home| *home != step.me()).map(PageTask::Offer));
+            self.tasks.extend(homes.into_iter().map(PageTask::Offer));
             self.tasks.push_back(PageTask::PlanSends);
         }
         self.wait_until(step.now().after_ms(1))
@@ -104,7 +103,7 @@ impl HandoverOp {
                     .buckets()
                     .known_n(bucket)
                     .map(|n| step.layout().new_homes(partition, n));
-                self.offer(step, homes, (key, digest), 0);
+                self.offer(homes, key, digest);
                 continue;
             }
             let is_finished = if is_hint {
@@ -132,51 +131,52 @@ impl HandoverOp {
         let page = self.walk.chunks.read_page(step.replica());
         self.walk.left += page.incomplete_partitions;
         self.walk.from = (!self.walk.chunks.is_finished()).then(Vec::new);
-        for chunk in page.chunks {
-            self.offer(step, chunk.homes, (chunk.key, Digest::default()), chunk.bytes);
-        }
-        if !page.coded.is_empty() {
-            let scope = if self.left_before.is_some() {
-                Scope::Everything
-            } else {
-                Scope::Count
-            };
-            self.id = step.new_op();
-            self.coded = Some(PieceHandover::new(step.replica(), self.id, page.coded, scope));
-        }
+        self.walk.chunks_seen += page.chunks.len() as u64;
+        let scope = if self.before.is_some() {
+            Scope::Handover
+        } else {
+            Scope::Count
+        };
+        self.id = step.new_op();
+        self.chunks = Some(PieceHandover::new(step.replica(), self.id, page.chunks, scope));
     }
 
-    /// Passes an event to the handover of the page's coded chunks. When that is finished, the page's other tasks run.
-    pub(super) fn advance_coded(&mut self, step: &mut LayoutStep<'_>, event: OperationEvent) -> Progress {
-        if let Some(coded) = &mut self.coded {
-            let Some(outcome) = coded.handle(step.replica_mut(), event) else {
-                return Progress::Until(coded.wake_us);
-            };
-            if outcome.made > 0 {
-                step.set_stalled(false);
-            }
-            let (walk, stats) = (&mut self.walk, &mut step.work.stats);
-            (walk.left, walk.unsent_bytes) = (walk.left + outcome.left, walk.unsent_bytes + outcome.lacking_bytes);
-            (walk.has_sent, walk.waits_for) = (walk.has_sent || outcome.made > 0, outcome.waits_for.or(walk.waits_for));
-            stats.bytes_moved += outcome.made_bytes;
-            stats.bytes_left = stats.bytes_left.saturating_sub(outcome.made_bytes);
+    /// Passes an event to the handover of the page's chunks, and updates the progress.
+    pub(super) fn advance_chunks(&mut self, step: &mut LayoutStep<'_>, event: OperationEvent) -> Progress {
+        let Some(page) = &mut self.chunks else {
+            return Progress::Until(self.wake_us);
+        };
+        let (outcome, walk) = (page.handle(step.replica_mut(), event), &mut self.walk);
+        if page.made_bytes > 0 {
+            step.work.stats.bytes_moved += core::mem::take(&mut page.made_bytes);
+            step.set_stalled(false);
         }
-        (self.coded, self.id) = (None, step.new_op());
-        self.wait_until(step.now().mono_us)
+        // The chunks that this walk has yet to reach are taken to lack as much as the average one of the previous walk.
+        if let (Some(before), Some(in_page)) = (&self.before, page.lacking_bytes(step.config().block_bytes)) {
+            let unseen = u128::from(before.chunks_seen.saturating_sub(walk.chunks_seen));
+            let unseen_bytes = u128::from(before.unsent_bytes) * unseen / u128::from(before.chunks_seen.max(1));
+            step.work.stats.bytes_left = walk.unsent_bytes + in_page + unseen_bytes as u64;
+        }
+        let Some(outcome) = outcome else {
+            return Progress::Until(page.wake_us);
+        };
+        (walk.left, walk.unsent_bytes) = (walk.left + outcome.left, walk.unsent_bytes + outcome.lacking_bytes);
+        (walk.has_sent, walk.waits_for) = (walk.has_sent || outcome.made > 0, outcome.waits_for.or(walk.waits_for));
+        let next_us = page.next_turn_us.max(step.now().mono_us);
+        (self.chunks, self.id) = (None, step.new_op());
+        self.wait_until(next_us)
     }
 
-    /// Queues a row or chunk for handover to `homes`. If they are unknown, it waits for the next scan.
-    fn offer(&mut self, step: &LayoutStep<'_>, homes: Option<&[NodeId]>, (key, digest): (Vec<u8>, Digest), bytes: u64) {
+    /// Queues a row for handover to `homes`. If they are unknown, it waits for the next scan.
+    fn offer(&mut self, homes: Option<&[NodeId]>, key: Vec<u8>, digest: Digest) {
         let Some(homes) = homes else {
             self.walk.left += 1;
             return;
         };
-        let homes = homes.iter().map(|home| (*home, (*home == step.me()).then_some(true)));
         self.offers.push(Offer {
             key,
             digest,
-            bytes,
-            homes: homes.collect(),
+            homes: homes.iter().map(|home| (*home, None)).collect(),
             is_known_to_a_home: false,
         });
     }

@@ -2,29 +2,47 @@
 //!
 //! A waiting request holds no body, so many can wait. They begin in order, and no requester starves.
 //!
-//! **Invariant**: a lane holds at most [`READING_MAX`] chunks and [`BEGUN_BYTES_MAX`] of new pieces (promise P8).
+//! **Invariant**: a lane holds at most [`READING_WEIGHT_MAX`] blocks of sources and [`BEGUN_BYTES_MAX`] of new pieces
+//! (promise P8).
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use crate::layout::LayoutStamp;
-use crate::types::erasure::{ChecksumsDigest, PieceId};
+use crate::types::erasure::{ChecksumsDigest, Piece, PieceId};
 use crate::types::ids::NodeId;
 use crate::types::storage::StoredPiece;
 use crate::wire::message::OpId;
 use crate::wire::piece_message::WantedPiece;
 
 /// The most pieces that one queue fetches or rebuilds at once. Those that wait for the disk share one sync.
-pub(crate) const BEGUN_MAX: usize = 32;
+const BEGUN_MAX: usize = 64;
 
 /// The most bytes of pieces that one queue fetches or rebuilds at once. Bounds memory and the delay of clients' writes.
 const BEGUN_BYTES_MAX: u64 = 32 << 20;
 
-/// The most pieces whose sources one queue reads at once. That keeps the sources busy; more would only queue there.
-const READING_MAX: usize = 8;
+/// The most [`weight`] whose sources one queue reads at once: eight full chunks, or 64 small copies. That keeps the
+/// sources and a long link busy; more would only queue there.
+const READING_WEIGHT_MAX: u32 = 512;
+
+/// The least [`weight`] of one read from a source, which costs a request and a seek however short it is.
+const READ_WEIGHT_MIN: u32 = 8;
+
+/// The [`weight`] of a full chunk.
+const WEIGHT_MAX: u32 = 64;
 
 /// The most requests to fetch or rebuild a piece that wait in one queue. All members may ask the same new disk.
 const WAITING_MAX: usize = 2_048;
+
+/// The cost of fetching or rebuilding a piece, in blocks of its chunk.
+pub(crate) fn weight(wanted: &WantedPiece, block_bytes: u32) -> u32 {
+    let reads = match wanted.id.piece {
+        Piece::Copy => 1,
+        Piece::Fragment(fragment) => u32::from(fragment.code().k()),
+    };
+    let blocks = wanted.chunk_length.div_ceil(block_bytes);
+    blocks.max(reads * READ_WEIGHT_MIN).min(WEIGHT_MAX)
+}
 
 /// The two queues of pieces to fetch or rebuild. Repairs have their own, so that rebalancing's throttle spares them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,6 +54,7 @@ pub(crate) enum MakeLane {
 pub(crate) struct MakeRequest {
     pub(crate) wanted: WantedPiece,
     pub(crate) piece_bytes: u64,
+    pub(crate) weight: u32,
     /// The pieces of the chunk that this disk holds, and those that the requesting member holds.
     pub(crate) held: Vec<(NodeId, StoredPiece)>,
     /// The layout in which the piece belongs on this disk.
@@ -51,7 +70,8 @@ struct LaneState {
     waiting: VecDeque<MakeRequest>,
     /// The length of each piece that is being made.
     begun: BTreeMap<PieceId, u64>,
-    reading: BTreeSet<PieceId>,
+    /// The weight of each piece whose sources are being read.
+    reading: BTreeMap<PieceId, u32>,
 }
 
 #[derive(Default)]
@@ -88,14 +108,16 @@ impl MakeQueue {
     /// Dequeues the next request to fetch or rebuild a piece, if the queue's concurrency limits allow it.
     pub(crate) fn begin_next(&mut self, lane: MakeLane) -> Option<MakeRequest> {
         let lane = &mut self.lanes[lane as usize];
-        let bytes = lane.waiting.front()?.piece_bytes + lane.begun.values().sum::<u64>();
-        let is_full = lane.reading.len() >= READING_MAX || lane.begun.len() >= BEGUN_MAX || bytes > BEGUN_BYTES_MAX;
+        let next = lane.waiting.front()?;
+        let is_full = next.weight + lane.reading.values().sum::<u32>() > READING_WEIGHT_MAX
+            || next.piece_bytes + lane.begun.values().sum::<u64>() > BEGUN_BYTES_MAX
+            || lane.begun.len() >= BEGUN_MAX;
         if is_full && !lane.begun.is_empty() {
             return None;
         }
         let request = lane.waiting.pop_front()?;
         lane.begun.insert(request.wanted.id, request.piece_bytes);
-        lane.reading.insert(request.wanted.id);
+        lane.reading.insert(request.wanted.id, request.weight);
         Some(request)
     }
 

@@ -255,6 +255,7 @@ impl Chunks<'_> {
                 self.state.sums.forget(partition, chunk);
             }
             self.state.shared_reads.note_change(chunk);
+            self.state.pieces.strays.asleep.remove(&partition);
             if has_succeeded {
                 self.state.pieces.forget(chunk, piece);
             }

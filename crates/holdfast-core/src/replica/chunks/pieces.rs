@@ -1,7 +1,7 @@
 //! This node's state in memory about its pieces: damage, work in flight, and the worklist of strays. The module
 //! `bodies` acts on it.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::replica::chunks::Chunks;
@@ -10,7 +10,7 @@ use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_co
 use crate::replica::step::Step;
 use crate::types::damage::REFILLING_KEY;
 use crate::types::erasure::{Piece, PieceId, PieceRange, PieceStats, WHOLE_CHUNK};
-use crate::types::ids::{ChunkId, NodeId};
+use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::member::facts::PieceFacts;
 use crate::types::storage::{ReadError, Space, Storage, Visit, WriteSeq};
 
@@ -31,6 +31,11 @@ pub(crate) struct Worklist {
     pub(crate) is_passing: bool,
     /// The number of consecutive passes that have dropped no stray.
     pub(crate) idle_passes: u32,
+    /// The chunks of the running pass's page that were not listed again since the page began. Only they may be
+    /// delisted.
+    pub(crate) in_page: BTreeSet<ChunkId>,
+    /// The partitions whose rows all await only homes that are down, and the number of those rows. Passes skip them.
+    pub(crate) asleep: BTreeMap<Partition, u64>,
 }
 
 #[derive(Default)]
@@ -202,7 +207,7 @@ impl PieceWork {
     pub(crate) fn forget_layout(&mut self) {
         self.unmade.clear();
         self.strays.unawaited = 0;
-        self.strays.hurry();
+        self.strays.wake_all();
     }
 }
 
@@ -210,6 +215,12 @@ impl Worklist {
     /// Ends the pause before the next pass over the strays, because a home may be able to confirm its piece now.
     pub(crate) const fn hurry(&mut self) {
         (self.next_pass_us, self.idle_passes) = (0, 0);
+    }
+
+    /// Has the next pass begin at once and skip nothing, because a member has returned or the homes have changed.
+    pub(crate) fn wake_all(&mut self) {
+        self.asleep.clear();
+        self.hurry();
     }
 }
 

@@ -10,8 +10,7 @@ use holdfast_core::layout::{Layout, LayoutStamp};
 use holdfast_core::types::erasure::{ChecksumsDigest, Piece, PieceId};
 use holdfast_core::types::ids::{ChunkId, NodeId, Partition};
 use holdfast_core::types::storage::{Space, Storage};
-use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
-use holdfast_core::wire::message::{ComparisonSubject, Envelope, Message, OpId};
+use holdfast_core::wire::message::{Envelope, Message, OpId};
 use holdfast_core::wire::piece_message::{HeldPieces, MakeOutcome, PieceReply, PieceRequest};
 
 use crate::checkers::chunks::pieces::is_recoverable;
@@ -22,16 +21,14 @@ use crate::trace_text;
 use crate::truth::chunks::ChunkTruth;
 use crate::world::World;
 use crate::world::disk_history::PieceOperation;
-use crate::world::worklists::{chunk_of_row, row_of_chunk};
+use crate::world::worklists::row_of_chunk;
 
 /// How long a confirmation counts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Validity {
     /// Its connection has ended, so the home's disk may have been wiped since.
     Ended,
     WhileConnected,
-    /// The handover of plain copies does not ask again.
-    WithinLayout,
 }
 
 /// The operation of a survey, and the number of its pass.
@@ -47,14 +44,9 @@ pub struct Confirmations {
 }
 
 impl Confirmations {
-    fn note(&mut self, ends: (NodeId, NodeId), stamp: LayoutStamp, chunk: ChunkId, validity: Validity) {
-        let known = self
-            .given
-            .entry(ends)
-            .or_default()
-            .entry((stamp, chunk))
-            .or_insert(validity);
-        *known = validity.max(*known);
+    fn note(&mut self, ends: (NodeId, NodeId), stamp: LayoutStamp, chunk: ChunkId) {
+        let given = self.given.entry(ends).or_default();
+        given.insert((stamp, chunk), Validity::WhileConnected);
     }
 
     fn validity(&self, ends: (NodeId, NodeId), stamp: LayoutStamp, chunk: ChunkId) -> Option<Validity> {
@@ -67,9 +59,7 @@ impl Confirmations {
             .get_mut(&(asker, home))
             .into_iter()
             .flat_map(BTreeMap::values_mut);
-        given
-            .filter(|given| **given == Validity::WhileConnected)
-            .for_each(|given| *given = Validity::Ended);
+        given.for_each(|given| *given = Validity::Ended);
     }
 }
 
@@ -98,56 +88,15 @@ impl World {
         request: &Arrivals,
         sent: &Envelope,
     ) {
-        let (ends, stamp) = ((asker, self.ids[member]), stamp_of(&sent.header));
-        match (&sent.message, request.messages.first()) {
-            (Message::WriteChunkReply { .. }, _) => {
+        match &sent.message {
+            Message::WriteChunkReply { .. } => {
                 let written = Vec::from_iter(request.messages.iter().filter_map(written_piece));
                 let found = written
                     .iter()
                     .map(|(id, is_hinted)| self.find_unstored(member, *id, *is_hinted, request));
                 monitor.report(self.now_us, Promise::PieceClaimsTrue, found.min().flatten());
-                for ((id, _), stamp) in written
-                    .iter()
-                    .flat_map(|one| request.stamps.iter().map(move |of| (one, of)))
-                {
-                    self.rules
-                        .claims
-                        .confirmations
-                        .note(ends, *stamp, id.chunk, Validity::WithinLayout);
-                }
             }
-            (
-                Message::LayoutReply {
-                    result: Ok(LayoutReply::Lacking(lacks)),
-                    ..
-                },
-                Some(Message::Layout { ask, .. }),
-            ) => {
-                let LayoutRequest::Lacks(ComparisonSubject::Chunks, offered) = &**ask else {
-                    return;
-                };
-                for (at, (key, _)) in offered
-                    .rows
-                    .iter()
-                    .enumerate()
-                    .filter(|(at, _)| lacks.get(*at) == Some(&false))
-                {
-                    let Some((partition, chunk)) = chunk_of_row(key) else {
-                        continue;
-                    };
-                    let (id, history) = (PieceId::of_copy(partition, chunk), &self.members[member].disk.history);
-                    let is_false =
-                        request.unconfirmable.contains(&at) && !history.has_verified_since(id, request.arrived_us);
-                    let flaw = self.flaw_of(member, id).filter(|_| is_false);
-                    let found = flaw.map(|flaw| format!("n{member} says that it has {}, which {flaw}", name(id)));
-                    monitor.report(self.now_us, Promise::PieceClaimsTrue, found);
-                    self.rules
-                        .claims
-                        .confirmations
-                        .note(ends, stamp, chunk, Validity::WithinLayout);
-                }
-            }
-            (Message::PieceReply { .. }, _) => self.check_piece_reply(monitor, (member, asker), request, sent),
+            Message::PieceReply { .. } => self.check_piece_reply(monitor, (member, asker), request, sent),
             _ => {}
         }
     }
@@ -179,18 +128,12 @@ impl World {
                     } else {
                         self.check_confirmation(monitor, member, (wanted.id.chunk, digest), request, stamp);
                     }
-                    self.rules
-                        .claims
-                        .confirmations
-                        .note(ends, stamp, wanted.id.chunk, Validity::WhileConnected);
+                    self.rules.claims.confirmations.note(ends, stamp, wanted.id.chunk);
                 }
             }
             (PieceReply::Made(chunk, MakeOutcome::Confirmed(digest)), _) => {
                 self.check_confirmation(monitor, member, (*chunk, *digest), request, stamp);
-                self.rules
-                    .claims
-                    .confirmations
-                    .note(ends, stamp, *chunk, Validity::WhileConnected);
+                self.rules.claims.confirmations.note(ends, stamp, *chunk);
             }
             (PieceReply::Made(chunk, MakeOutcome::Short), _) => self.check_short(monitor, member, *chunk),
             (PieceReply::Survey { pass, result: Ok(held) }, Some(Message::Piece { ask, .. })) => {
@@ -224,10 +167,6 @@ impl World {
         } else {
             disk.history.is_removing(id).then_some("it is removing")
         }
-    }
-
-    pub(crate) fn lacks_offered_copy(&self, member: usize, key: &[u8]) -> bool {
-        chunk_of_row(key).is_none_or(|(partition, id)| self.flaw_of(member, PieceId::of_copy(partition, id)).is_some())
     }
 
     /// Whether a chunk's hint or its row in the worklist of strays is written, but would not survive a power cut.

@@ -331,11 +331,10 @@ impl World {
             monitor.chunks.by_id.values().find_map(|chunk| {
                 let was_hinted = |machine: usize| self.members[machine].disk.was_hinted(chunk.id);
                 // A piece may be synced before its row of the worklist. It was not acknowledged then, and the sweep finds it.
-                // A handover also leaves the pieces of garbage that I/O errors or wrong parity make unreadable (rule E7).
+                // A handover also leaves the pieces of garbage that wrong parity makes unreadable (rule E7).
                 let is_unreadable_garbage = || {
                     let mut disks = self.members.iter().map(|of| &of.disk.store);
-                    (chunk.wrong_parity.is_some() || chunk.had_read_error)
-                        && !disks.any(|disk| names::is_named(disk, chunk.id.part))
+                    chunk.wrong_parity.is_some() && !disks.any(|disk| names::is_named(disk, chunk.id.part))
                 };
                 let awaits_sweep = |machine: usize| {
                     is_lenient

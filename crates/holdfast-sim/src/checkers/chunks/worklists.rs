@@ -6,14 +6,14 @@
 use holdfast_core::bodies::placement::Placement;
 use holdfast_core::types::erasure::Piece;
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::types::storage::Space;
+use holdfast_core::types::storage::{Space, Storage};
 
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::trace_text;
 use crate::truth::chunks::ChunkTruth;
 use crate::truth::n_of_any;
-use crate::world::worklists::Chunk;
+use crate::world::worklists::{Chunk, row_of_chunk};
 use crate::world::{Process, World};
 
 impl World {
@@ -31,19 +31,13 @@ impl World {
             std::mem::take(&mut log.changed_hints),
         );
         for (_, id) in delisted {
-            let is_being_written = self.members[member]
-                .disk
-                .worklists
-                .awaited_write(Space::Strays, id)
-                .is_some();
-            let is_needed = monitor
-                .chunks
-                .by_id
-                .get(&id)
-                .is_some_and(|chunk| self.holds_needed_stray(member, chunk));
+            let log = &self.members[member].disk.worklists;
+            let lists = [Space::Strays, Space::ChunkHints];
+            let is_being_written = lists.iter().any(|list| log.awaited_write(*list, id).is_some());
+            let is_needed = (monitor.chunks.by_id.get(&id)).is_some_and(|chunk| self.holds_needed_piece(member, chunk));
             let found = (is_being_written || is_needed).then(|| {
                 let chunk = trace_text::chunk(id);
-                format!("n{member} removes {chunk} from its worklist while it holds or writes a stray")
+                format!("n{member} removes {chunk} from its worklist while it holds or writes a piece that homes need")
             });
             monitor.report(self.now_us, Promise::StraysListed, found);
         }
@@ -56,19 +50,29 @@ impl World {
         }
     }
 
-    /// Whether a member holds a stray of a chunk that is neither garbage nor short.
-    fn holds_needed_stray(&self, member: usize, chunk: &ChunkTruth) -> bool {
+    /// Whether a member holds a stray, or a sound copy that some home has never stored, of a chunk that is neither
+    /// garbage nor short.
+    fn holds_needed_piece(&self, member: usize, chunk: &ChunkTruth) -> bool {
         let of = &self.members[member];
         let (Some(node), Some(stored)) = (self.node_of(member), of.disk.stored((chunk.partition, chunk.id))) else {
             return false;
         };
-        let own = chunk.placement(node.layout()).piece_of(of.id);
+        let (placement, name) = (chunk.placement(node.layout()), (chunk.partition, chunk.id));
+        let mut homes = placement.homes().filter_map(|home| self.number_of(home));
+        let is_lacked = of.disk.store.has_chunk(name.0, name.1) && homes.any(|home| !self.has_stored(home, name));
+        let own = placement.piece_of(of.id);
         of.disk.stamp == of.layout.as_ref().map(|layout| layout.stamp())
-            && stored.pieces.iter().any(|stored| Some(stored.piece) != own)
+            && (is_lacked || stored.pieces.iter().any(|stored| Some(stored.piece) != own))
             && self.can_be_rebuilt(chunk)
     }
 
-    /// A stand-in that has a sound copy, or is writing one, owes it to a present home until that has stored the chunk.
+    fn has_stored(&self, member: usize, chunk: Chunk) -> bool {
+        let disk = &self.members[member].disk;
+        disk.worklists.written.contains(&chunk.1) || disk.has_had_chunk(chunk)
+    }
+
+    /// A stand-in that has a sound copy, or is writing one, owes it to a present home until that has stored the chunk,
+    /// or a row of its worklist has replaced the hint.
     fn check_struck_off(&self, member: usize, chunk: Chunk, home: NodeId) -> Option<String> {
         let (of, (partition, id), number) = (&self.members[member], chunk, self.number_of(home)?);
         let Process::Up(node) = &of.process else { return None };
@@ -77,9 +81,9 @@ impl World {
             None => of.disk.worklists.awaited_write(Space::ChunkHints, id)?.clone(),
         };
         let copies = n_of_any(&node.registry(), header.owner.bucket)?;
-        let disk = &self.members[number].disk;
-        let has_stored = disk.worklists.written.contains(&id) || disk.has_had_chunk(chunk);
-        (Placement::of_chunk(node.layout(), id, copies).is_home(home) && !has_stored).then(|| {
+        let is_listed = of.disk.store.get(Space::Strays, &row_of_chunk(chunk)) != Ok(None);
+        let is_owed = Placement::of_chunk(node.layout(), id, copies).is_home(home) && !self.has_stored(number, chunk);
+        (is_owed && !is_listed).then(|| {
             let chunk = trace_text::chunk(id);
             format!("n{member} strikes n{number} off the hint of {chunk}, but that home has never stored it")
         })

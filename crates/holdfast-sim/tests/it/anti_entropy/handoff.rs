@@ -1,13 +1,18 @@
 //! A stand-in owes each home what it has counted for, until it has delivered that or never can
 //! (rules H1, H3).
 
+use holdfast_core::types::fingerprint::Digest;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
-use holdfast_core::wire::message::Message;
+use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
+use holdfast_core::wire::message::{ComparisonSubject, Message, OpId, RangeRows};
 
-use crate::one_key::{damage_chunk, four_nodes, has_chunk, must_put, place, row_of, sloppy_value, write_chunk};
+use crate::members::{MINUTE_MS, is_confirm};
+use crate::one_key::{
+    chunk, damage_chunk, four_nodes, has_chunk, must_put, place, roles, row_of, sloppy_value, write_chunk,
+};
 use crate::planted::holds_only_without;
-use crate::small_cluster::must_hold;
+use crate::small_cluster::{SmallCluster, must_hold};
 
 /// A stand-in coordinated a write for one home, and then also counted for a second home that did not
 /// answer. Its hint named only the first. After the handoff to that home it removed the hint, and an
@@ -73,7 +78,7 @@ fn a_chunk_that_is_being_written_stays_owed() {
             cluster.stall_disk(other);
             write_chunk(cluster, a);
             // A repeated message would renew the hint.
-            cluster.hold(a, other);
+            cluster.loses = |_, _, message| matches!(message, Message::WriteChunk { .. });
             cluster.pass_ms(2_000);
             cluster.resume_disk();
             cluster.pass_ms(10_000);
@@ -98,4 +103,98 @@ fn a_damaged_chunk_is_owed_no_longer() {
         cluster.pass_ms(10_000);
         cluster.nodes[other].0.hints().is_empty()
     });
+}
+
+/// Four nodes that neither compare nor sweep during a story. A sweep would list a stand-in's copy again.
+fn without_sweeps() -> (SmallCluster, [usize; 4]) {
+    let mut cluster = SmallCluster::new(4);
+    cluster.loses_comparisons = true;
+    (cluster, roles())
+}
+
+/// A hint would keep the garbage of its partition from being collected, which is what a full disk needs (rule G1).
+#[test]
+fn a_chunk_for_a_full_home_waits_on_the_worklist_and_outlasts_a_power_cut() {
+    let (mut cluster, [a, b, c, other]) = without_sweeps();
+    cluster.isolate(c);
+    write_chunk(&mut cluster, a);
+    cluster.nodes[c].1.set_full(true);
+    [a, b, other].into_iter().for_each(|at| cluster.join(c, at));
+    cluster.pass_ms(MINUTE_MS);
+    assert!(cluster.nodes[other].0.hints().is_empty());
+    assert_eq!(cluster.nodes[other].0.piece_stats().strays, 1);
+    assert_eq!(
+        cluster.nodes[c].0.piece_stats().missing,
+        0,
+        "a full disk is not damaged"
+    );
+
+    cluster.cut_power(other);
+    cluster.nodes[c].1.set_full(false);
+    cluster.pass_ms(2 * MINUTE_MS);
+    assert_eq!([c, other].map(|at| has_chunk(&cluster, at)), [true, false]);
+    assert_eq!(cluster.nodes[other].0.piece_stats().strays, 0);
+}
+
+#[test]
+fn the_worklist_asks_nobody_while_it_awaits_only_a_home_that_is_down() {
+    let (mut cluster, [a, _, c, other]) = without_sweeps();
+    cluster.isolate(c);
+    write_chunk(&mut cluster, a);
+    cluster.loses = |_, _, message| is_confirm(message);
+    cluster.join(c, other);
+    cluster.pass_ms(5_000);
+    cluster.isolate(c);
+    cluster.loses = |_, _, _| false;
+    cluster.pass_ms(MINUTE_MS);
+
+    cluster.delay(|_, _, message| is_confirm(message));
+    cluster.pass_ms(5 * MINUTE_MS);
+    assert!(cluster.delayed.is_empty());
+    assert_eq!(cluster.nodes[other].0.piece_stats().strays, 1);
+    cluster.end_delays();
+    cluster.join(c, other);
+    cluster.pass_ms(2_000);
+    assert!(has_chunk(&cluster, c));
+}
+
+/// Release 0.5.0 asks which chunks a home lacks, books a turn, and sends them.
+#[test]
+fn a_home_serves_the_handover_of_the_previous_release() {
+    let (mut cluster, [a, _, c, _]) = four_nodes(None);
+    cluster.hold(a, c);
+    cluster.hold(c, a);
+    write_chunk(&mut cluster, a);
+    let mut write = cluster.copy_held(a, c);
+    write.retain(|(_, envelope)| matches!(envelope.message, Message::WriteChunk { .. }));
+    let ask = |cluster: &mut SmallCluster, ask: LayoutRequest| {
+        let (mut request, op) = (write[0].clone(), OpId(1));
+        request.1.message = Message::Layout { op, ask: Box::new(ask) };
+        cluster.forget_held(c, a);
+        cluster.deliver(c, vec![request]);
+        cluster.settle();
+        let mut replies = cluster.copy_held(c, a).into_iter();
+        replies.find_map(|(_, envelope)| match envelope.message {
+            Message::LayoutReply { result, .. } => result.ok(),
+            _ => None,
+        })
+    };
+    let (partition, id) = (place("k").partition.0.to_be_bytes(), chunk());
+    let key = [&partition[..], &id.part.0.to_be_bytes(), &id.index.to_be_bytes()].concat();
+    let lacks = || {
+        let (rows, to) = (vec![(key.clone(), Digest::default())], Vec::new());
+        LayoutRequest::Lacks(ComparisonSubject::Chunks, RangeRows { rows, to })
+    };
+
+    assert_eq!(ask(&mut cluster, lacks()), Some(LayoutReply::Lacking(vec![true])));
+    assert_eq!(ask(&mut cluster, LayoutRequest::Turn(7)), Some(LayoutReply::Wait(0)));
+    cluster.deliver(c, write.clone());
+    cluster.settle();
+    assert_eq!(ask(&mut cluster, lacks()), Some(LayoutReply::Lacking(vec![false])));
+
+    damage_chunk(&mut cluster, c);
+    cluster.loses = |_, _, message| matches!(message, Message::PieceReply { .. });
+    cluster.repair(c);
+    cluster.pass_ms(10_000);
+    assert_eq!(ask(&mut cluster, lacks()), Some(LayoutReply::Lacking(vec![true])));
 }

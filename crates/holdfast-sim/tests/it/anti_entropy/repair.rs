@@ -10,8 +10,10 @@ use holdfast_core::types::ids::{ChunkId, NodeId, PartId};
 use holdfast_core::types::place::{Place, partition_of};
 use holdfast_core::types::repair::{RepairOfMemberState, RepairReport, RepairStage};
 use holdfast_core::types::storage::{Batch, Space, Storage, Visit};
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Put, ReadChunk, Request, WriteChunk};
 use holdfast_sim::hard_disk::{DiskCosts, HardDisk};
+use holdfast_store::memory::StoreEvent;
 
 use crate::one_key::{must_put, value};
 use crate::small_cluster::{
@@ -435,4 +437,18 @@ fn a_repair_counts_the_siblings_that_an_earlier_release_stored() {
         Answer::Put(_)
     ));
     assert_eq!(counted(&mut cluster), (1, 1));
+}
+
+/// A member whose disk hangs still answers that it is making its piece.
+#[test]
+fn a_repair_ends_as_incomplete_beside_a_hung_disk() {
+    let mut cluster = three_with_keys(0);
+    cluster.loses = |_, to, message| to == 2 && matches!(message, Message::WriteChunk { .. });
+    write_chunk(&mut cluster, 77);
+    cluster.stall_chunks(2, |event| matches!(event, StoreEvent::ChunkWritten(..)));
+    cluster.repair(0);
+    // Each of two comparisons waits for ten minutes.
+    cluster.pass_without_gossip_ms(21 * 60_000);
+    let report = cluster.nodes[0].0.repair();
+    assert!(!report.is_running && report.left_out().count() == 1, "{report:?}");
 }

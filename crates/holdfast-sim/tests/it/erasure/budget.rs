@@ -214,7 +214,7 @@ fn a_wiped_disk_counts_as_lost_until_it_has_its_chunks() {
     must_hold(copied::<3>(None), |cluster, [a, b, c]| {
         write(cluster, a);
         erase(cluster, c);
-        cluster.loses = |_, _, message| matches!(message, Message::WriteChunk { .. });
+        cluster.loses = |_, _, message| is_make(message);
         cluster.wipe(b, true);
         cluster.pass_ms(4 * MINUTE_MS);
         assert_eq!(cluster.nodes[b].0.trust(), Trust::Sound);
@@ -288,7 +288,7 @@ fn a_disk_that_cannot_read_what_a_refill_lacks_counts_as_damaged() {
 fn keeps_last_holder(cluster: &mut SmallCluster, [a, b, c, _]: [usize; 4]) -> bool {
     write_as(cluster, a, chunk(), body().slice(..4));
     erase(cluster, c);
-    cluster.loses = |_, _, message| matches!(message, Message::WriteChunk { .. }) || is_make(message);
+    cluster.loses = |_, _, message| is_make(message);
     cluster.wipe(b, true);
     cluster.pass_ms(4 * MINUTE_MS);
     assert_eq!(cluster.nodes[b].0.trust(), Trust::Sound);
@@ -312,7 +312,7 @@ fn a_removal_counts_a_refilling_member_as_lost() {
 }
 
 fn stop_deliveries(cluster: &mut SmallCluster) {
-    cluster.loses = |_, _, message| matches!(message, Message::WriteChunk { .. }) || is_make(message);
+    cluster.loses = |_, _, message| is_make(message);
 }
 
 /// Wipes one of the chunk's two holders. Returns whether the budget stays true until deliveries resume.
@@ -417,11 +417,7 @@ fn a_refill_waits_for_a_draining_member() {
 fn a_lost_disk_counts_after_its_draining_member_has_left() {
     must_hold(comparing_with::<0, 0, 4>(), |cluster, [a, b, c, _]| {
         write(cluster, a);
-        cluster.loses = |_, _, message| {
-            matches!(message, Message::WriteChunk { .. })
-                || is_make(message)
-                || piece_request(message) == Some(&PieceRequest::Compared)
-        };
+        cluster.loses = |_, _, message| is_make(message) || piece_request(message) == Some(&PieceRequest::Compared);
         erase(cluster, c);
         edit(cluster, a, LayoutEdit::Drain(node_at(b)));
         wait_for_layout(cluster, a, |layout| !layout.is_joint());

@@ -16,9 +16,8 @@ use holdfast_core::types::place::{Place, after_key};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::wire::effect::Notice;
-use holdfast_core::wire::layout_message::LayoutReply;
 use holdfast_core::wire::message::{Message, OpId};
-use holdfast_core::wire::piece_message::PieceRequest;
+use holdfast_core::wire::piece_message::{PieceReply, PieceRequest};
 use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{Put, PutValue, ReadChunk, Request};
 
@@ -160,13 +159,13 @@ fn a_damaged_record_keeps_its_dead_home_until_an_operator_gives_up() {
 }
 
 fn is_confirmation(message: &Message) -> bool {
-    matches!(
-        message,
-        Message::LayoutReply {
-            result: Ok(LayoutReply::Lacking(_)),
-            ..
-        }
-    )
+    let Message::PieceReply { reply, .. } = message else {
+        return false;
+    };
+    match &**reply {
+        PieceReply::Confirmed(digests) => digests.iter().all(Option::is_some),
+        other => matches!(other, PieceReply::Made(..)),
+    }
 }
 
 /// Without codes, no home recorded its damage. The leaving member then dropped the last intact copy.
@@ -187,7 +186,9 @@ fn a_home_does_not_confirm_a_copy_that_it_knows_to_be_damaged() {
         cluster.pass_ms(30_000);
         cluster.delayed.clear();
         cluster.end_delays();
-        wait_for(cluster, |cluster| pieces(cluster, c).is_empty());
+        cluster.pass_ms(2 * MINUTE_MS);
+        cluster.loses = |_, _, _| false;
+        assert!(happens(cluster, 2 * MINUTE_MS, |cluster| pieces(cluster, c).is_empty()));
         survives(cluster, 0)
     });
 }
@@ -718,4 +719,19 @@ fn reports_about_an_absent_piece_are_no_damage() {
         cluster.pass_ms(1_000);
         assert!(!is_damaged(&cluster, 1));
     }
+}
+
+/// One bad sector must not prolong a refill for ever (rule E8).
+#[test]
+fn a_refill_ends_beside_a_lasting_io_error_on_the_only_source() {
+    let (mut cluster, [a, b, c]) = copied::<3>(None);
+    write(&mut cluster, a);
+    commit(&mut cluster, a);
+    erase(&mut cluster, c);
+    cluster.failing_chunks = vec![a];
+    cluster.wipe(b, true);
+    let is_refilling = |cluster: &SmallCluster| cluster.nodes[b].1.get(Space::Meta, REFILLING_KEY) != Ok(None);
+    wait_for(&mut cluster, is_refilling);
+    assert!(happens(&mut cluster, 10 * MINUTE_MS, |cluster| !is_refilling(cluster)));
+    assert!(is_damaged(&cluster, a) && pieces(&cluster, b).is_empty());
 }

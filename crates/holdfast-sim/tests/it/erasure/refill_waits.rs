@@ -55,8 +55,8 @@ fn a_later_hint_holds_up_only_the_refill_after_a_later_loss() {
     });
 }
 
-/// The stand-in is cut off before it can gossip its hint. The other homes must not conclude that it has none, or
-/// their comparisons would count although the chunk reaches them only afterwards.
+/// The stand-in is cut off before it can gossip its hint. The refill must not end by the other homes' comparisons,
+/// because the chunk reaches them only afterwards.
 #[test]
 fn a_hint_counts_although_its_holder_was_away_after_the_loss() {
     must_hold(comparing_with::<0, 0, 4>(), |cluster, [a, b, c, stand_in]| {
@@ -75,6 +75,11 @@ fn a_hint_counts_although_its_holder_was_away_after_the_loss() {
         [a, b, c].into_iter().for_each(|home| cluster.join(stand_in, home));
         cluster.pass_ms(2 * MINUTE_MS);
         assert!(!survives(cluster, 1));
-        [b, c].iter().all(|home| awaits_deliveries(cluster, *home, a, stand_in))
+        // The hint has become a row of the worklist, which keeps the stand-in from reporting its comparison.
+        cluster.loses = |_, _, message| is_delivery(message);
+        assert!(!ends(cluster, a));
+        assert_eq!(cluster.nodes[a].0.refill_awaits(), Some(node_at(stand_in)));
+        cluster.loses = |_, _, _| false;
+        ends(cluster, a) && survives(cluster, 2)
     });
 }

@@ -132,6 +132,23 @@ fn a_fragment_with_an_io_error_makes_no_chunk_short() {
     assert!(is_in_place(&cluster, b));
 }
 
+/// I/O errors made a chunk unreadable while its upload was under way. No record named it yet, so the conversion ended
+/// without it, and the budget counted on copies that did not exist.
+#[test]
+fn io_errors_hold_up_a_conversion_although_no_object_names_the_chunk_yet() {
+    let (mut cluster, [a, b, c, d]) = coded::<2, 1, 4>(None);
+    write(&mut cluster, d);
+    cluster.failing_chunks = vec![a, b];
+    convert(&mut cluster, c, 0, 0);
+    assert!(!happens(&mut cluster, 60_000, |cluster| is_at_rest(
+        cluster.nodes[c].0.layout()
+    )));
+    commit(&mut cluster, d);
+    cluster.failing_chunks.clear();
+    wait_for(&mut cluster, |cluster| is_at_rest(cluster.nodes[c].0.layout()));
+    assert!(is_in_place(&cluster, c));
+}
+
 /// Old copies brought back k fragments of a collected chunk, and one of them was wrong.
 #[test]
 fn an_unreadable_chunk_holds_up_a_conversion_only_if_an_object_names_it() {

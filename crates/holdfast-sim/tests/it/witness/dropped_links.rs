@@ -29,7 +29,7 @@ fn a_refill_ends_although_its_link_drops_every_two_minutes() {
         assert!(!lie_on(&cluster, &machines, OBJECTS, &[FIRST, SECOND]));
         let sent_count = Cell::new(0);
         cluster.delay(move |_, _, message| {
-            matches!(message, Message::WriteChunk { .. })
+            matches!(message, Message::Piece { ask, .. } if matches!(**ask, PieceRequest::Read(_)))
                 && sent_count.replace(sent_count.get() + 1) >= OBJECTS.count() / 4
         });
         mend(&mut cluster, &line);

@@ -175,7 +175,9 @@ fn compare_range(
     }
     // If the peer lacks over a quarter of the rows, all subranges would differ, so list the rows instead.
     let lacks_many = own.count > theirs.count.saturating_add(own.count / 4) || theirs.is_unknown();
-    // Avoid long chunk lists: the peer only pushes chunks, so it skips the subranges in which it has none.
+    // So would they if this node lacks that many chunks, and each question would cost a round trip.
+    let lacks_many = lacks_many || what == ComparisonSubject::Chunks && theirs.count > own.count + own.count / 4;
+    // Avoid long chunk lists: the peer only names its own chunks, so it skips the subranges in which it has none.
     let listed_max = theirs.count.saturating_mul(LISTED_AT_ONCE).min(ROWS_MAX as u64);
     let may_list = what != ComparisonSubject::Chunks || own.count <= listed_max;
     if own.count <= LISTED_AT_ONCE || lacks_many && may_list {

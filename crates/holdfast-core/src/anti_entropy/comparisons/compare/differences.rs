@@ -9,22 +9,18 @@ use crate::anti_entropy::comparisons::compare::CompareOp;
 use crate::anti_entropy::comparisons::compare::answer::shared_range;
 use crate::anti_entropy::read_repair::RepairWaiter;
 use crate::bodies::compare::shared_chunks;
-use crate::bodies::piece_handover::{CHUNKS_MAX, PieceHandover, Scope};
-use crate::bodies::placement::Placement;
-use crate::bodies::push::{PushChunk, PushReply};
-use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::disk::trust::MISSING_MAX;
 use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::upload_key_of;
 use crate::replica::serve::write::serve_write_multipart;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange};
-use crate::types::ids::{ChunkId, NodeId, Partition, SYSTEM_BUCKET};
+use crate::types::ids::{NodeId, SYSTEM_BUCKET};
 use crate::types::place::{Place, after_key, bucket_of_row};
-use crate::types::storage::{ReadError, Space};
+use crate::types::storage::Space;
 use crate::wire::load::Load;
 use crate::wire::message::{ComparisonSubject, Message, MultipartRange, MultipartRow, RangeRows, Refusal};
-use crate::wire::operation::{OperationEvent, Progress, RESEND_MS};
+use crate::wire::operation::{Progress, RESEND_MS};
 
 /// How long a comparison pauses while too many repairs are running, in milliseconds.
 pub(super) const REPAIR_WAIT_MS: u64 = 20;
@@ -32,13 +28,10 @@ pub(super) const REPAIR_WAIT_MS: u64 = 20;
 /// The most rows of uploads and parts that a comparison sends between two pauses, or fetches in one request.
 pub(super) const MULTIPART_ROWS_AT_ONCE: usize = 64;
 
-/// The work that a comparison must do for a row or chunk that differs.
+/// The work that a comparison must do for a row that differs.
 pub(super) enum Task {
     Repair(Place),
     PushMultipart(Space, Vec<u8>),
-    PushChunk(Partition, ChunkId),
-    /// In a cluster with codes: chunks of which the member may have to make its piece (rule E5).
-    NameChunks(Vec<(Partition, ChunkId)>),
 }
 
 impl Task {
@@ -49,11 +42,6 @@ impl Task {
                 Load::row(Space::Parts, key).and(Load::row(Space::Uploads, upload_key_of(key)))
             }
             Self::PushMultipart(space, key) => Load::row(*space, key),
-            Self::PushChunk(partition, id) => Load::chunk(*partition, *id),
-            Self::NameChunks(chunks) => chunks
-                .iter()
-                .map(|(partition, id)| Load::chunk(*partition, *id))
-                .collect(),
         }
     }
 }
@@ -71,12 +59,12 @@ pub(super) fn read_singly<'k>(
         .collect()
 }
 
-/// The task for a row or chunk of this node that the peer lacks or holds in a different version.
+/// The task for a row of this node that the peer lacks or holds in a different version.
 pub(super) fn task_for_own(what: ComparisonSubject, key: &[u8]) -> Option<Task> {
     match what {
         ComparisonSubject::Rows(Space::Rows) => Place::parse(key).map(|(place, _)| Task::Repair(place)),
         ComparisonSubject::Rows(space) => Some(Task::PushMultipart(space, key.to_vec())),
-        ComparisonSubject::Chunks => parse_chunk_key(key).map(|(partition, id)| Task::PushChunk(partition, id)),
+        ComparisonSubject::Chunks => None,
     }
 }
 
@@ -125,9 +113,12 @@ impl CompareOp {
             rows.map(|range| range.rows.into_iter().collect()).unwrap_or_default()
         };
         self.note_missing(step, what, &own, &theirs);
-        let tasks = self.tasks.len();
+        let known = self.tasks.len() + self.lacking.len();
         for (key, _) in own.iter().filter(|(key, digest)| theirs.get(*key) != Some(*digest)) {
             self.tasks.extend(task_for_own(what, key));
+            if what == ComparisonSubject::Chunks {
+                self.lacking.add(step.now().mono_us, key);
+            }
         }
         if what == ComparisonSubject::Rows(Space::Rows) {
             for key in theirs.keys().filter(|key| !own.contains_key(*key)) {
@@ -135,16 +126,7 @@ impl CompareOp {
                     .extend(Place::parse(key).map(|(place, _)| Task::Repair(place)));
             }
         }
-        let found = (self.tasks.len() - tasks) as u64;
-        if what == ComparisonSubject::Chunks && step.layout().handles_pieces() {
-            let chunks = self.tasks.drain(tasks..).filter_map(|task| match task {
-                Task::PushChunk(partition, id) => Some((partition, id)),
-                _ => None,
-            });
-            let chunks: Vec<_> = chunks.collect();
-            self.tasks
-                .extend(chunks.chunks(CHUNKS_MAX).map(|page| Task::NameChunks(page.to_vec())));
-        }
+        let found = (self.tasks.len() + self.lacking.len() - known) as u64;
         let only_there = self
             .to_fetch
             .iter()
@@ -261,21 +243,6 @@ impl CompareOp {
                         return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
                     }
                 }
-                Task::NameChunks(chunks) => return self.name_chunks(step, chunks),
-                Task::PushChunk(partition, id) if self.is_peer_full => {
-                    if let Ok(Some(header)) = step.chunks().header(partition, id) {
-                        step.anti_entropy.repair.note_degraded(&header.owner);
-                    }
-                    if !step.anti_entropy.repair.wants_degraded_keys() {
-                        return self.finish(step);
-                    }
-                    return Progress::Until(step.now().mono_us);
-                }
-                Task::PushChunk(partition, id) => {
-                    if let Some(progress) = self.begin_push(step, partition, id) {
-                        return progress;
-                    }
-                }
             }
         }
         if !self.to_fetch.is_empty() {
@@ -304,108 +271,5 @@ impl CompareOp {
         };
         step.send(self.peer, message, About::default());
         step.anti_entropy.repair.note_sent();
-    }
-
-    /// Asks the peer to make its pieces of the erasure-coded chunks. Plain copies are queued to be sent later.
-    fn name_chunks(&mut self, step: &mut AntiEntropyStep<'_>, chunks: Vec<(Partition, ChunkId)>) -> Progress {
-        let mut coded = Vec::new();
-        for (partition, id) in chunks {
-            let Some(chunk) = self.count_failure(step.chunks().stored(partition, id)) else {
-                continue;
-            };
-            let placement = Placement::of_header(step.buckets(), &chunk.header);
-            if placement.is_some_and(|placement| placement.code().is_some()) {
-                coded.push(chunk);
-            } else {
-                self.tasks.push_back(Task::PushChunk(partition, id));
-            }
-        }
-        self.id = step.new_op();
-        self.naming = Some(PieceHandover::new(
-            step.replica(),
-            self.id,
-            coded,
-            Scope::Home(self.peer),
-        ));
-        self.advance_naming(step, OperationEvent::Start)
-    }
-
-    pub(super) fn advance_naming(&mut self, step: &mut AntiEntropyStep<'_>, event: OperationEvent) -> Progress {
-        if let Some(naming) = &mut self.naming {
-            if matches!(event, OperationEvent::Reply(..)) {
-                step.anti_entropy
-                    .repair
-                    .comparison_progressed(self.peer, step.now().mono_us);
-            }
-            let Some(outcome) = naming.handle(step.replica_mut(), event) else {
-                return Progress::Until(naming.wake_us);
-            };
-            self.is_partial |= outcome.left > 0;
-            for key in &outcome.left_keys {
-                step.anti_entropy.repair.note_degraded(key);
-            }
-            (0..outcome.made).for_each(|_| step.anti_entropy.repair.note_sent());
-        }
-        (self.naming, self.id) = (None, step.new_op());
-        Progress::Until(step.now().mono_us)
-    }
-
-    /// Begins to read a chunk that the peer lacks. `None` if the chunk is gone, or the peer may not be its home.
-    pub(super) fn begin_push(
-        &mut self,
-        step: &mut AntiEntropyStep<'_>,
-        partition: Partition,
-        id: ChunkId,
-    ) -> Option<Progress> {
-        let header = self.count_failure(step.chunks().header(partition, id))?;
-        // Recheck that the peer is a home, because nothing would remove a copy from a non-home.
-        Placement::of_header(step.buckets(), &header).filter(|placement| placement.is_home(self.peer))?;
-        let op = step.new_op();
-        self.pushing = Some(self.count_failure(PushChunk::begin(step.replica_mut(), op, partition, id))?);
-        self.attempts = 0;
-        self.id = op;
-        Some(Progress::Until(step.now().after_ms(RESEND_MS)))
-    }
-
-    /// Skips a chunk whose index entry cannot be read. The member may lack that chunk, so the failure is counted (rule E8).
-    fn count_failure<T>(&mut self, entry: Result<Option<T>, ReadError>) -> Option<T> {
-        match entry {
-            Err(ReadError::Corrupt) => self.has_corrupt_index = true,
-            Err(ReadError::Io) => self.failed_reads += 1,
-            Err(ReadError::Overloaded) => self.is_partial = true,
-            Ok(_) => {}
-        }
-        entry.ok().flatten()
-    }
-
-    pub(super) fn take_push_reply(&mut self, step: &mut AntiEntropyStep<'_>, message: &Message) -> Progress {
-        let reply =
-            (self.pushing.as_mut()).map(|push| push.take_reply(step.replica_mut(), self.id, self.peer, message));
-        let Some(PushReply::Ended(result)) = reply else {
-            if matches!(reply, Some(PushReply::UnderWay)) {
-                self.attempts = 0;
-            }
-            return Progress::Until(step.now().after_ms(4 * RESEND_MS));
-        };
-        if let Some(refused) = self.pushing.take().filter(|_| result.is_err()) {
-            step.anti_entropy.repair.note_degraded(&refused.header.owner);
-        }
-        match &result {
-            Ok(()) => step.anti_entropy.repair.note_sent(),
-            Err(_) => self.is_partial = true,
-        }
-        self.is_peer_full = result == Err(Refusal::DiskFull);
-        if self.is_peer_full && !step.anti_entropy.repair.wants_degraded_keys() {
-            // End the comparison, because the peer's full disk would refuse every further chunk.
-            return self.finish(step);
-        }
-        self.work(step)
-    }
-
-    pub(super) fn send_chunk(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        if let Some(push) = &self.pushing {
-            push.offer(step.replica_mut(), self.id, self.peer);
-        }
-        Progress::Until(step.now().after_ms(4 * RESEND_MS))
     }
 }

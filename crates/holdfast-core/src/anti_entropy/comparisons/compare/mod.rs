@@ -2,31 +2,31 @@
 //! A1). What differs is repaired.
 //!
 //! A range with equal fingerprints costs one question. A range that differs is split until its rows
-//! can be listed. Records that differ are merged on all homes. Rows of uploads and chunks that the
-//! member lacks are sent to it; those that this node lacks, the member sends in its own comparison.
-//! A coded chunk is only named, and the member makes its piece (rule E5).
+//! can be listed. Records that differ are merged on all homes. Rows of uploads that the
+//! member lacks are sent to it, and chunks are named to it, so that it makes its pieces (rule E5).
+//! The member's own comparison does the same for what this node lacks.
 //!
 //! A comparison is background work: it has one question in flight, a limited number of repairs, and
-//! sends one chunk at a time. It waits for the repairs of its keys, and then ends with one [`Outcome`].
+//! one page of chunks. It waits for the repairs of its keys, and then ends with one [`Outcome`].
 
 pub(crate) mod answer;
 mod chunk_ranges;
 mod differences;
+mod lacking_chunks;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
-use bytes::Bytes;
 
 use crate::anti_entropy::comparisons::compare::answer::{
     in_groups, load_for_pieces, load_for_range, shared_fingerprint, shared_pieces, shared_range,
 };
 use crate::anti_entropy::comparisons::compare::differences::{REPAIR_WAIT_MS, Task, task_for_own};
+use crate::anti_entropy::comparisons::compare::lacking_chunks::LackingChunks;
 use crate::anti_entropy::comparisons::proofs::{Coverage, Outcome};
 use crate::anti_entropy::read_repair::RepairWaiter;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::piece_handover::PieceHandover;
-use crate::bodies::push::PushChunk;
 use crate::replica::disk::trust::MissingRow;
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
@@ -34,7 +34,7 @@ use crate::types::comparison::ComparedData;
 use crate::types::fingerprint::{Fingerprint, KeyRange};
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{BucketId, NodeId};
-use crate::types::storage::{ReadError, Space};
+use crate::types::storage::Space;
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, Message, MultipartRange, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
@@ -78,9 +78,8 @@ pub(crate) struct CompareOp {
     /// The peer has not answered the last comparison request yet.
     awaits_reply: bool,
     tasks: VecDeque<Task>,
-    /// The chunk that is being sent to the peer.
-    pushing: Option<PushChunk>,
-    /// The erasure-coded chunks of which the peer is making its missing pieces.
+    lacking: LackingChunks,
+    /// The page of chunks of which the peer is making its missing pieces.
     naming: Option<PieceHandover>,
     /// Rows of uploads and parts to fetch from the member: while this node refills a lost disk
     /// (rule S2), and in a repair on demand.
@@ -108,8 +107,6 @@ pub(crate) struct CompareOp {
     failed_reads: u64,
     /// A corrupt index entry has hidden chunks of this node, which the member may lack.
     has_corrupt_index: bool,
-    /// The member's disk is full, so it is sent no more copies. A repair on demand goes on to list what it lacks.
-    is_peer_full: bool,
 }
 
 impl CompareOp {
@@ -130,7 +127,7 @@ impl CompareOp {
             siblings_as_of_ms: None,
             awaits_reply: false,
             tasks: VecDeque::new(),
-            pushing: None,
+            lacking: LackingChunks::default(),
             naming: None,
             to_fetch: Vec::new(),
             fetch_count: 0,
@@ -143,7 +140,6 @@ impl CompareOp {
             is_partial: false,
             failed_reads: 0,
             has_corrupt_index: false,
-            is_peer_full: false,
         };
         step.spawned.push(Box::new(op));
     }
@@ -159,6 +155,9 @@ impl CompareOp {
         let Some(what) = self.what() else {
             return self.await_repairs(step);
         };
+        if self.lacking.is_due(step.now().mono_us) {
+            return self.name_chunks(step);
+        }
         let Some((range, theirs)) = self.pending.pop() else {
             return self.next_partitions(step);
         };
@@ -247,6 +246,9 @@ impl CompareOp {
             }
             // A stray row restarts the handover, which can end a comparison of chunks before its last partition.
             self.is_partial |= self.partition > 0;
+        }
+        if self.lacking.len() > 0 {
+            return self.name_chunks(step);
         }
         self.stage += 1;
         self.pending.extend(self.what().map(|_| (KeyRange::default(), None)));
@@ -464,22 +466,7 @@ impl Operation<AntiEntropyLayer> for CompareOp {
             Message::ReadMultipartReply { result, .. } if from == self.peer && self.fetch_count > 0 => {
                 self.take_fetched(step, result)
             }
-            Message::WriteChunkReply { .. } | Message::PieceReply { .. }
-                if from == self.peer && self.pushing.is_some() =>
-            {
-                self.take_push_reply(step, &message)
-            }
             _ => Progress::Until(step.now().after_ms(RESEND_MS)),
-        }
-    }
-
-    fn own_chunk_read(&mut self, step: &mut AntiEntropyStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
-        self.is_partial |= result == Err(ReadError::Overloaded);
-        self.failed_reads += u64::from(result == Err(ReadError::Io));
-        if PushChunk::take_body(&mut self.pushing, result) {
-            self.send_chunk(step)
-        } else {
-            self.work(step)
         }
     }
 
@@ -488,18 +475,8 @@ impl Operation<AntiEntropyLayer> for CompareOp {
         if self.naming.is_some() {
             return self.advance_naming(step, OperationEvent::Timer);
         }
-        if step.was_in_transit(self.id, 4 * RESEND_MS) && self.pushing.is_some() {
-            return Progress::Until(step.now().after_ms(RESEND_MS));
-        }
         self.attempts += 1;
         let gives_up = self.attempts > ATTEMPTS_MAX;
-        if self.pushing.is_some() {
-            return if gives_up {
-                self.finish(step)
-            } else {
-                self.send_chunk(step)
-            };
-        }
         if self.fetch_count > 0 {
             return if gives_up {
                 self.finish(step)
