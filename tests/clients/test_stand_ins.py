@@ -85,7 +85,7 @@ def wait_until_down(node, down):
 
 def hints_owed(node):
     lines = asked(node, "/metrics").splitlines()
-    return sum(float(line.split()[-1]) for line in lines if line.startswith("holdfast_hints_owed{"))
+    return sum(float(line.split()[-1]) for line in lines if line.startswith(("holdfast_hints_owed{", "holdfast_strays ")))
 
 
 def is_in_step(node, key):

@@ -206,6 +206,8 @@ class Deployment:
                     found.append(f"{server.host} sees only {up} up")
                 if owed := sum(count for series, count in server.metrics().items() if series.startswith("holdfast_hints_owed{")):
                     found.append(f"{server.host} owes {owed:.0f} hints")
+                if strays := server.metrics().get("holdfast_strays"):
+                    found.append(f"{server.host} has yet to pass on {strays:.0f} chunks")
             return found
 
         wait_for("all members to be up, and all hints to be delivered", obstacles, timeout_s=timeout_s, poll_s=0.3)

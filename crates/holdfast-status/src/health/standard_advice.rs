@@ -90,7 +90,7 @@ impl FindingKind {
             }
             Self::Repairing => return waiting("nothing, unless damage is found again: then check the disk"),
             Self::Converting => return waiting("nothing; `holdfast cluster erasure` shows the progress"),
-            Self::Strays => return waiting("nothing: the extra copies go once every fragment is in place"),
+            Self::Strays => return waiting("nothing: the extra copies go once every home has its share"),
             Self::Unavailable => "start what is down, check the network to it, and free space on full disks",
             Self::CertificateExpired | Self::CertificateExpiring => {
                 "replace the certificate's files, which the process reads within 10 s"

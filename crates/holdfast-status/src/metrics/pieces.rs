@@ -87,12 +87,12 @@ fn write_stats(page: &mut MetricsPage, stats: PieceStats) {
     );
     page.single(
         "holdfast_strays",
-        "About how many chunks have a stray on this node.",
+        "About how many chunks this node has yet to pass on to their homes.",
         stats.strays,
     );
     page.single(
         "holdfast_strays_dropped_total",
-        "Strays that this node has dropped.",
+        "Strays that this node has dropped, and own copies that it has passed on.",
         stats.strays_dropped,
     );
     page.single(
