@@ -154,10 +154,11 @@ impl Layouts<'_> {
             && !(layout.is_joint() || layout.is_moving_chunks() || self.state.have_homes_changed)
     }
 
-    /// Whether this node may still hold pieces in the old erasure code of partitions under conversion. Comparisons and
-    /// the list of strays may miss those, so a refill must wait for their handover (rule E8).
-    pub(crate) fn may_hold_unconverted(&self) -> bool {
-        self.layout().has_conversion_step() && self.state.handover != HandoverStage::Done
+    /// Whether this node may still hold pieces of an earlier layout or erasure code, also during the next change.
+    /// Comparisons and the list of strays may miss those, so a refill must wait for their handover (rule E8).
+    pub(crate) fn may_hold_unmoved_pieces(&self) -> bool {
+        let layout = self.layout();
+        (layout.has_conversion_step() || layout.is_moving_chunks()) && self.state.handover != HandoverStage::Done
     }
 
     /// Whether comparisons must leave all chunks to the handover, or every home would send a new home what the handover

@@ -147,7 +147,7 @@ impl RefillDeliveries {
         let Some(delivered) = self.0.get(&member).filter(is_current) else {
             return Some(ComparisonObstacle::Gossip);
         };
-        let awaits_handover = step.layouts().may_hold_unconverted() || step.layouts().is_handing_over_chunks();
+        let awaits_handover = step.layouts().may_hold_unmoved_pieces() || step.layouts().is_handing_over_chunks();
         let obstacles = [
             delivered.blocker(step).map(ComparisonObstacle::Deliveries),
             (step.now().mono_us < delivered.writes_end_us).then_some(ComparisonObstacle::OldWrites),
