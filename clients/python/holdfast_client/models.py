@@ -2431,6 +2431,17 @@ class Member(TypedDict):
 HealthVerdict: TypeAlias = Literal["ok", "degraded", "data_loss"]
 
 
+class PendingComparison(TypedDict):
+    """A comparison of two members' data that has yet to succeed"""
+    data: str
+    member: str
+    message: str
+    next_try_ms: NotRequired[int | None]
+    node: str
+    reason: str
+    state: str
+
+
 class Drive(TypedDict):
     """The drive beneath a data directory, as far as Linux knows it"""
     device: str
@@ -2477,6 +2488,8 @@ class View(TypedDict):
     tolerance: NotRequired[str | None]
     unsafe_no_sync: bool
     verdict: HealthVerdict
+    comparisons: NotRequired[list[PendingComparison]]
+    comparisons_unlisted: NotRequired[int]
     diagnosis: NotRequired[Diagnosis | None]
     drives: NotRequired[dict[str, Drive]]
     tips: NotRequired[list[str]]
@@ -2603,6 +2616,8 @@ class Cluster(TypedDict):
     tolerance: NotRequired[str | None]
     unsafe_no_sync: bool
     verdict: HealthVerdict
+    comparisons: NotRequired[list[PendingComparison]]
+    comparisons_unlisted: NotRequired[int]
     diagnosis: NotRequired[Diagnosis | None]
     drives: NotRequired[dict[str, Drive]]
     tips: NotRequired[list[str]]
