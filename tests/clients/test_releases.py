@@ -98,11 +98,11 @@ class Release:
         harness.run(nodes.BINARY, "restore", *backup, "--yes", **self.environment)
         self.clients()
 
-    def has_delivered_all_hints(self) -> bool:
+    def has_delivered_all_writes(self) -> bool:
         headers, owed = {"Authorization": "Bearer " + self.environment["HOLDFAST_ADMIN_TOKEN"]}, []
         for endpoint in self.environment["HOLDFAST_REST_ENDPOINTS"].split(","):
             with urllib.request.urlopen(urllib.request.Request(endpoint + "/metrics", headers=headers)) as answer:
-                owed += re.findall(r"^holdfast_hints_owed\{.*\} (\S+)$", answer.read().decode(), re.MULTILINE)
+                owed += re.findall(r"^holdfast_(?:hints_owed|strays)(?:\{.*\})? (\S+)$", answer.read().decode(), re.MULTILINE)
         return not any(map(float, owed))
 
     def sibling_etags(self, path):
@@ -187,7 +187,7 @@ for archive, release in RELEASES.items():
         if has_many_disks:
             # In the archive of 0.5.0, node 1 has missed writes. It must get them before the only other server stops.
             with check(f"{archive.name}: no member is still owed a write"):
-                until(release.has_delivered_all_hints)
+                until(release.has_delivered_all_writes)
             with check(f"{archive.name}: the other hosts give back what the disks of a stopped host hold"), release.without_node(0):
                 read_objects(release, clients[1])
         if "steps" in release.expected:

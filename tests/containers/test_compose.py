@@ -77,12 +77,17 @@ def s3(env, node):
     )
 
 
-def rest(env, node, method, path, body=None):
-    url = env["HOLDFAST_REST_ENDPOINTS"].split(",")[node] + "/v1/" + path
+def rest(env, node, method, path, body=None, prefix="/v1/"):
+    url = env["HOLDFAST_REST_ENDPOINTS"].split(",")[node] + prefix + path
     request = urllib.request.Request(url, method=method, data=body)
     request.add_header("Authorization", f"Bearer {env['HOLDFAST_ADMIN_TOKEN']}")
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30) as answer:
         return answer.read()
+
+
+def strays(env, node):
+    lines = rest(env, node, "GET", "metrics", prefix="/").decode().splitlines()
+    return sum(float(line.split()[-1]) for line in lines if line.startswith(("holdfast_strays ", "holdfast_strays{")))
 
 
 def crud(env, nodes, label):
@@ -145,6 +150,7 @@ def story():
     await_that("the killed one is healthy again", lambda: ((state := health("holdfast-3")) == "healthy", state), 90)
     await_that("and is owed nothing", lambda: (
         (owed := [member["hints_owed"] for node in others for member in members(node)]) == [0] * len(owed), owed), 90)
+    await_that("and has its chunks", lambda: (not any(counts := [strays(env, node) for node in left]), counts), 90)
     for number in range(30):
         body = s3(env, gone).get_object(Bucket=bucket, Key=f"k{number}")["Body"].read()
         assert body == f"four {number}".encode()

@@ -90,7 +90,7 @@ class AvailabilityRun(Run):
         self.nemesis.check_processes()
         with self.tally.catching():
             self.cluster.await_handoff(HANDOFF_S_MAX)
-            self.tally.say("all nodes are up, and no hint is owed")
+            self.tally.say("all nodes are up, and no hint or stray is left")
 
     def written_keys(self):
         return [key for key in self.oracle.keys.values() if key.digests]

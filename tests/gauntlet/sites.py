@@ -196,7 +196,7 @@ class Deployment:
         return []
 
     def await_handoff(self, timeout_s):
-        """Waits until each machine sees all members up and owes no hint. Unlike `settle`, it does not wait for damage to be healed."""
+        """Waits until each machine sees all members up, and has no hint or stray. Unlike `settle`, it does not wait for repairs."""
 
         def obstacles():
             found = []
@@ -206,11 +206,11 @@ class Deployment:
                     found.append(f"{server.host} sees only {up} up")
                 if owed := sum(count for series, count in server.metrics().items() if series.startswith("holdfast_hints_owed{")):
                     found.append(f"{server.host} owes {owed:.0f} hints")
-                if strays := server.metrics().get("holdfast_strays"):
+                if strays := sum(count for series, count in server.metrics().items() if series.partition("{")[0] == "holdfast_strays"):
                     found.append(f"{server.host} has yet to pass on {strays:.0f} chunks")
             return found
 
-        wait_for("all members to be up, and all hints to be delivered", obstacles, timeout_s=timeout_s, poll_s=0.3)
+        wait_for("all members to be up, and all hints and strays to be delivered", obstacles, timeout_s=timeout_s, poll_s=0.3)
 
     def settle(self, tolerated=("replication_behind",)):
         """Waits until every machine reports full redundancy. Only then does the cluster promise to survive a further lost disk."""

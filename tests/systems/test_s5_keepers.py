@@ -8,6 +8,7 @@ sys.path.insert(0, __file__.rsplit("/", 2)[0] + "/clients")
 
 import json  # noqa: E402
 import os  # noqa: E402
+import re  # noqa: E402
 import signal  # noqa: E402
 import subprocess  # noqa: E402
 import threading  # noqa: E402
@@ -183,8 +184,9 @@ with check("everybody is told that the node went, and that it came back"):
 
 with check("replicas are checked, and what the node missed is restored"):
     began = time.monotonic()
-    while any(member["hints_owed"] for node in api for member in node.json("GET", "/v1/cluster")["members"]):
-        assert time.monotonic() - began < 120, "hints are still owed"
+    owed = re.compile(rb"^holdfast_(?:hints_owed|strays)(?:\{.*\})? (\S+)$", re.MULTILINE)
+    while any(float(count) for node in api for count in owed.findall(node.bytes("GET", "/metrics"))):
+        assert time.monotonic() - began < 120, "hints or strays are left"
         time.sleep(0.5)
     harness.run(nodes.BINARY, "repair", timeout=300)
     for node in range(len(api)):
