@@ -312,12 +312,15 @@ impl Operation<ReplicaLayer> for StraysOp {
         self.advance(step, OperationEvent::OwnChunksRemoved(result))
     }
 
-    /// Abandons the pass over the strays without updating their count. The next pass begins at once.
+    /// Abandons the pass over the strays without updating their count. The next pass begins at once, and skips nothing,
+    /// because this one may have left a partition asleep whose homes it has not heard.
     fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
         if step.is_planted(Planted::ConfirmationsKept) {
             return None;
         }
-        step.chunks_mut().pieces_mut().strays.is_passing = false;
+        let list = &mut step.chunks_mut().pieces_mut().strays;
+        list.is_passing = false;
+        list.wake_all();
         Some(Progress::Done)
     }
 }
