@@ -129,6 +129,10 @@ pub(crate) fn merge_write(
     if step.disk().trust().is_condemned() {
         return Err(Refusal::Abstains);
     }
+    // An unconfirmed disk answers no reads, so the stand-in must keep its hint for them (rule H3).
+    if *purpose == WritePurpose::Handoff {
+        step.disk().refuse_if_unconfirmed()?;
+    }
     let role = role_of(step, place, stands_for)?;
     refuse_future_ticks(step, from, place, &copy.record)?;
     if *purpose == WritePurpose::Commit {

@@ -198,3 +198,19 @@ fn a_home_serves_the_handover_of_the_previous_release() {
     cluster.pass_ms(10_000);
     assert_eq!(ask(&mut cluster, lacks()), Some(LayoutReply::Lacking(vec![true])));
 }
+
+/// A restarted home took the hint, but abstained from reads. A listing that reached no other copy missed the write.
+#[test]
+fn a_hint_stays_until_its_home_is_confirmed() {
+    let (mut cluster, [a, _, c, other]) = four_nodes(None);
+    cluster.isolate(c);
+    must_put(&mut cluster, 1, a, sloppy_value("owed", 3));
+    cluster.loses = |_, to, message| to == roles()[2] && matches!(message, Message::Announced { .. });
+    cluster.restart(c);
+    cluster.pass_ms(5_000);
+    assert!(row_of(&cluster, other, Space::Hints, &place("k")).is_some());
+    cluster.loses = |_, _, _| false;
+    cluster.pass_ms(MINUTE_MS);
+    assert!(row_of(&cluster, other, Space::Hints, &place("k")).is_none());
+    assert!(row_of(&cluster, c, Space::Rows, &place("k")).is_some());
+}
