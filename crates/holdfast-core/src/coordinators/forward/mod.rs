@@ -223,9 +223,9 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         }
         self.attempt.refused();
         self.refusals += 1;
-        // A quorum has shown that the upload is closed, which no layout changes, so the homes are not all asked again. Those
-        // that are left are still asked, because one of them may hold the object of a repeated completion.
-        if fault != WriteFault::NoSuchUpload && self.begins_again(step) {
+        // No layout reopens an upload or brings old settings back, so the homes are not all asked again. Those that are
+        // left are still asked, because one of them may hold the object of a repeated request.
+        if !matches!(fault, WriteFault::NoSuchUpload | WriteFault::SettingsChanged) && self.begins_again(step) {
             return Progress::Done;
         }
         if self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {

@@ -1,13 +1,16 @@
 //! Which record a write goes to, and which version is the current one (rules V1 to V4, V9).
 
+use holdfast_core::layout::{LayoutEdit, LayoutSettings};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::planted::Planted;
-use holdfast_core::wire::request::{Put, PutValue, WriteFault};
+use holdfast_core::wire::message::Message;
+use holdfast_core::wire::request::{Answer, Put, PutValue, Request, WriteFault};
 
+use crate::members::edits;
 use crate::one_key::{bucket, four_nodes, must_put, put_without, register, value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, must_hold};
+use crate::small_cluster::{SmallCluster, must_hold, node_at};
 use crate::versions::requests::{
     AHEAD_MS, DAY_MS, MARKER, NOTHING, by_id, compliance, current, get, locked_version, marker, refusal, removal,
     settings_of, under, version, with_lock, with_one_copy, with_versions, write,
@@ -149,6 +152,27 @@ fn a_write_with_old_settings_does_not_destroy_the_null_version() {
             is_kept
         });
     }
+}
+
+/// After each change of the layout the forwarding node asked all homes again, so the put timed out.
+#[test]
+fn changes_of_the_layout_do_not_delay_the_refusal_of_old_settings() {
+    must_hold(four_nodes(None), |cluster, [a, _, _, other]| {
+        enable_versioning(cluster);
+        cluster.delay(|_, _, message| matches!(message, Message::ForwardReply { .. }));
+        cluster.begin(7, other, Request::Put(value("stale")));
+        for round in 1..=3 {
+            let settings = LayoutSettings {
+                move_bytes_per_s: round << 20,
+                ..cluster.nodes[a].0.layout().settings()
+            };
+            cluster.change(a, edits(&[LayoutEdit::Tune(settings)])).expect("chosen");
+            cluster.pass_ms(500);
+            let (from, to, refusal) = cluster.delayed.pop().expect("a home has answered");
+            cluster.deliver(to, vec![(node_at(from), refusal)]);
+        }
+        matches!(&cluster.answers()[..], [Answer::WriteFailed(error)] if error.fault == WriteFault::SettingsChanged)
+    });
 }
 
 /// No time passes between two puts, so the second has the next tick. Among equal ticks the actors
