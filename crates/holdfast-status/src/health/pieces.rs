@@ -182,7 +182,10 @@ impl ClusterHealth<'_> {
             "homes have them"
         };
         let text = format!("Extra copies of at least {chunks} wait on {names} until their {awaited}");
-        Some(if stay_s < STAY_AFTER_S {
+        Some(if stay_s < STAY_AFTER_S && !self.layout.handles_pieces() && !self.layout.has_witness() {
+            // Without codes or a witness, these are hinted chunks, whose copies may have counted for a write (rule H3).
+            FindingKind::WritesWaiting.says(format!("Copies of at least {chunks} wait on {names} for their homes."))
+        } else if stay_s < STAY_AFTER_S {
             FindingKind::Strays.says(format!("{text}."))
         } else {
             let stay = duration_text(stay_s.saturating_mul(1_000));

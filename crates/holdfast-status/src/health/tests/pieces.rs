@@ -7,7 +7,7 @@ use holdfast_core::types::ids::{BucketId, NodeId};
 
 use super::{Story, facts};
 use crate::health::HealthLevel::{Alarm, Good, Warning};
-use crate::health::PieceReport;
+use crate::health::{FindingKind, PieceReport};
 
 const WELL: &str = "All 6 nodes up. No damage is known.";
 
@@ -164,6 +164,17 @@ fn what_a_member_reports_has_a_finding_until_it_is_over() {
         story.mentions(level, verdict, words);
         assert!(!story.judge().sentence.contains("No write waits"));
     }
+}
+
+#[test]
+fn without_codes_listed_chunks_are_writes_that_wait() {
+    let mut story = Story::of(4).bucket("photos", 3, true);
+    story.report(2).pieces = Some(PieceReport {
+        strays: 7,
+        ..PieceReport::default()
+    });
+    let kinds = Vec::from_iter(story.judge().findings.iter().map(|finding| finding.kind));
+    assert!(kinds.contains(&FindingKind::WritesWaiting) && !kinds.contains(&FindingKind::Strays));
 }
 
 #[test]
