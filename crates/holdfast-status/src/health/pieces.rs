@@ -182,15 +182,17 @@ impl ClusterHealth<'_> {
             "homes have them"
         };
         let text = format!("Extra copies of at least {chunks} wait on {names} until their {awaited}");
-        Some(if stay_s < STAY_AFTER_S && !self.layout.handles_pieces() && !self.layout.has_witness() {
-            // Without codes or a witness, these are hinted chunks, whose copies may have counted for a write (rule H3).
-            FindingKind::WritesWaiting.says(format!("Copies of at least {chunks} wait on {names} for their homes."))
-        } else if stay_s < STAY_AFTER_S {
-            FindingKind::Strays.says(format!("{text}."))
-        } else {
-            let stay = duration_text(stay_s.saturating_mul(1_000));
-            FindingKind::StraysStay.says(format!("{text}, without progress for {stay}."))
-        })
+        Some(
+            if stay_s < STAY_AFTER_S && !self.layout.handles_pieces() && !self.layout.has_witness() {
+                // Without codes or a witness, these are hinted chunks, whose copies may have counted for a write (rule H3).
+                FindingKind::WritesWaiting.says(format!("Copies of at least {chunks} wait on {names} for their homes."))
+            } else if stay_s < STAY_AFTER_S {
+                FindingKind::Strays.says(format!("{text}."))
+            } else {
+                let stay = duration_text(stay_s.saturating_mul(1_000));
+                FindingKind::StraysStay.says(format!("{text}, without progress for {stay}."))
+            },
+        )
     }
 
     fn failed_checks(&self) -> impl Iterator<Item = HealthFinding> {
