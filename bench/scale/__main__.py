@@ -32,8 +32,7 @@ from scale.many_objects import many_objects
 from scale.replication import replication
 from scale.servers import Options
 from scale.simulated import simulated_disks
-from scale.sites.benchmark import sites
-from scale.sites.scenarios import SCENARIOS
+from scale.sites.benchmark import ROWS, sites
 from scale.slow_reads import slow_reads
 from scale.three_nodes import three_nodes
 from scale.unchanged_sync import unchanged_sync
@@ -125,10 +124,12 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--crowd-memory-mib", type=int, help="the memory of each store in crowds; default: 1024")
     parser.add_argument("--crowd-disks", type=int, help="the directories of each store in crowds; default: 1")
     parser.add_argument("--crowd-requests-max", type=int, help="replaces each store's own limit on connections or requests in crowds")
-    parser.add_argument("--sites-row", action="append", choices=SCENARIOS, help="only this row of sites; may be repeated")
+    parser.add_argument("--sites-row", action="append", choices=ROWS, help="only this row of sites; may be repeated")
     parser.add_argument("--sites-mbit", type=one_or_three, default=(), help="the rate of all sites, or of a,b,c; default: by the row")
     parser.add_argument("--sites-round-trip-ms", type=one_or_three, default=(), help="the same for the round trips of a-b,a-c,b-c")
     parser.add_argument("--sites-logs", metavar="DIR", help="keep the logs of the nodes of sites here")
+    parser.add_argument("--sites-baseline", type=program, help="an earlier release, with which the row refill compares")
+    parser.add_argument("--sites-refill-keys", type=int, help="the small objects of refill; its 1 GiB shrinks with them; default: 100000")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--quick", action="store_true", help="one short round: shows that it works, but the figures mean little")
     about = "write the figures into bench/README.md; MACHINE replaces the detected hardware"

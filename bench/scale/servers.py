@@ -58,6 +58,8 @@ class Options:
     sites_mbit: tuple[float, ...] = ()
     sites_round_trip_ms: tuple[float, ...] = ()
     sites_logs: str | None = None
+    sites_baseline: str | None = None
+    sites_refill_keys: int | None = None
 
 
 class Servers:

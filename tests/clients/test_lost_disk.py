@@ -85,7 +85,7 @@ with check("a node killed and started on an empty disk serves everything at once
     start(VICTIM, disk_lost="fill")
     # Reading everything may take longer than filling the disk, so the status comes first.
     began = time.monotonic()
-    while not re.search(r"lost its disk .*: \d+ % done", status(0)):
+    while not re.search(r"lost its disk .*(: \d+ % done|It now checks that no record is missing)", status(0)):
         assert time.monotonic() - began < 10, status(0)
     check_all(victim, versions)
 

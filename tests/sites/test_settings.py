@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import time
 import urllib.request
@@ -11,6 +12,7 @@ import pytest
 from scale.figures import Skipped
 from scale.servers import HTTP, until
 from scale.sites import network, scenarios
+from scale.sites.catching_up import Arrivals
 from scale.sites.stores import BUCKET
 
 pytestmark = [pytest.mark.soak, pytest.mark.alone]
@@ -27,7 +29,7 @@ def new_store(binary, work):
         pytest.skip(str(reason))
     with ExitStack() as stack:
         trial = scenarios.Trial(str(binary), work.parent)
-        yield lambda nodes_per_site: stack.enter_context(trial.store(scenarios.FAST_MBIT, 20, nodes_per_site=nodes_per_site))
+        yield lambda count, *flags: stack.enter_context(trial.store(scenarios.FAST_MBIT, 20, nodes_per_site=count, flags=flags))
 
 
 def tune(store, *arguments):
@@ -156,6 +158,87 @@ def test_replication_keeps_to_the_limit(new_store):
     store.command(0, "replication", "sync", BUCKET)
     # The transfer outlasts the announcement of the job, which must not begin it again.
     assert 15 < time.monotonic() - began < 45
+
+
+def test_cp_uses_the_nodes_of_its_own_site(new_store):
+    """A direct transfer spread its requests over all homes, so a part of each download crossed the links, and of each upload thrice."""
+    store, body = new_store(1), os.urandom(48 * MIB)
+    sent, received = store.data / "sent", store.data / "received"
+    sent.write_bytes(body)
+    store.command(0, "cp", str(sent), f"hf://{BUCKET}/large")
+    assert scenarios.comes_to_rest(store.network, 2 * len(body), time.monotonic() + 60)
+    assert store.network.crossed(sender=1) + store.network.crossed(sender=2) < len(body) / 10
+    before = store.network.crossed()
+    store.command(0, "cp", f"hf://{BUCKET}/large", str(received))
+    assert received.read_bytes() == body
+    assert store.network.crossed() - before < MIB / 2
+
+
+def test_a_deleted_bucket_is_gone_behind_a_cut_link(new_store):
+    """The deletion did not wait for the lease of a node that it could not reach, which went on saying that the bucket exists."""
+    store, suffixes = new_store(1), [f"-{number}" for number in range(4)]
+    for suffix in suffixes:
+        store.require(0, "PUT", suffix)
+    store.network.cut(0, 1)
+    for node in (0, 1):
+        status_when(store, lambda status: up_count(status) == 2, node)
+    for suffix in suffixes:
+        store.require(1, "HEAD", suffix)
+        assert store.request(0, "DELETE", suffix).status == 204
+        assert store.request(1, "HEAD", suffix).status == 404
+
+
+def assert_progress_follows(arrivals, percent_now, share):
+    """`percent_now` has no figure before and after the work. The records make up this share of it."""
+    samples = []
+
+    def most_have_arrived():
+        arrived, percent = 100 * arrivals.count() / len(arrivals.objects), percent_now()
+        if percent is not None:
+            samples.append((round(arrived), percent))
+        return arrived > 90
+
+    until(most_have_arrived, within_s=120, every_s=1)
+    print(samples)
+    midway = [(arrived, percent) for arrived, percent in samples if 20 <= arrived <= 90]
+    assert midway and all(share * arrived - 15 <= percent <= arrived + 15 for arrived, percent in midway), samples
+
+
+def test_the_progress_of_a_refill_follows_the_records(new_store):
+    """The figure was the size of the store, in which a few large objects outweigh all small ones."""
+    store = new_store(1)
+    arrivals, lost = Arrivals(store, 1500, 1024), store.nodes[2]
+    store.put_all(list(arrivals.objects), arrivals.objects.__getitem__)
+    store.require(0, "PUT", "/large", os.urandom(64 * MIB))
+    lost.kill()
+    shutil.rmtree(store.data / lost.name / "store")
+    store.network.set_rate(2, 5)
+    store.launch(lost, "--disk-lost=fill")
+
+    def percent_now():
+        (member,) = (member for member in store.get(store.nodes[0], "/v1/cluster")["members"] if member["name"] == lost.name)
+        return member["refill"] and member["refill"]["percent"]
+
+    assert_progress_follows(arrivals, percent_now, share=1)
+
+
+def test_the_progress_of_a_replacement_follows_the_records(new_store):
+    """The first step said "0 % done" when 506 of 600 objects had arrived on a thin link."""
+    store = new_store(1, "--admit-by-secret")
+    store.kill(2)
+    spare = store.add_node(2)
+    arrivals = Arrivals(store, 300, 30 * 1024)
+    store.put_all(list(arrivals.objects), arrivals.objects.__getitem__)
+    store.network.set_rate(2, 10)
+    store.launch(spare)
+    status_when(store, lambda status: up_count(status) == 3 and len(status["members"]) == 4)
+    store.command(0, "cluster", "replace", "c1", spare.name, "--yes", "--no-wait")
+
+    def percent_now():
+        progress = store.get(store.nodes[0], "/v1/layout/status")["progress"]
+        return progress["percent"] if progress["phase"] == "filling" else None
+
+    assert_progress_follows(arrivals, percent_now, share=0.8)
 
 
 def test_a_node_behind_nat_names_its_port(new_store):

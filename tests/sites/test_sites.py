@@ -1,8 +1,11 @@
 """A cluster across three sites with real links. The benchmark `sites` runs the same scenarios, and judges what depends on speed."""
 
+from dataclasses import replace
+
 import pytest
 from scale.figures import Skipped
 from scale.sites import network, scenarios
+from scale.sites.catching_up import CATCH_UPS
 
 pytestmark = [pytest.mark.soak, pytest.mark.alone]
 # Beside this delay, the time that a slow machine computes adds no round trip.
@@ -19,7 +22,7 @@ def measure(binary, work):
             figures = scenario(scenarios.Trial(str(binary), work.parent, **links))
         except Skipped as reason:
             pytest.skip(str(reason))
-        print("", *(figure.row(scenario.__name__) for figure in figures.values()), sep="\n")
+        print("", *(figure.row("sites") for figure in figures.values()), sep="\n")
         return figures
 
     return run
@@ -56,6 +59,21 @@ def test_catch_up_sends_once_and_yields_to_clients(measure):
     assert_bars(figures, "bytes", "unfinished", "failed")
     # A busy machine may delay a single put.
     assert figures["put_s"].value <= 2 * figures["put_s"].bar
+
+
+def test_small_objects_catch_up_on_a_home_line(measure):
+    """All members read every missed body from all homes, and gave up after 3 s. The links were full, and nothing arrived."""
+    figures = measure(replace(CATCH_UPS["missed-thin-link"], count=300, within_s=40))
+    assert_bars(figures, "bytes", "unfinished", "failed")
+    # A busy machine may delay a single put.
+    assert figures["put_s"].value <= 2 * figures["put_s"].bar
+
+
+def test_small_objects_keep_to_the_limit_of_the_uplink(measure):
+    """Replies to the reads of repairs were not booked, so each zone sent twenty times its limit."""
+    figures = measure(replace(CATCH_UPS["missed-uplink"], within_s=20))
+    assert_bars(figures, "uplink")
+    assert figures["arrived"].value > 0
 
 
 def test_near_reads_do_not_wait_for_the_far_site(measure):

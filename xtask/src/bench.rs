@@ -44,6 +44,8 @@ const PASSED_TO_SCALE: &[&str] = &[
     "--sites-mbit",
     "--sites-round-trip-ms",
     "--sites-logs",
+    "--sites-baseline",
+    "--sites-refill-keys",
 ];
 
 pub fn run(arguments: &[String]) -> Outcome {

@@ -47,13 +47,15 @@ class Trial:
     round_trip_ms: tuple[float, ...] = ()
 
     @contextmanager
-    def store(self, mbit: float, *round_trip_ms: float, nodes_per_site: int = 1) -> Iterator[Store]:
+    def store(
+        self, mbit: float, *round_trip_ms: float, nodes_per_site: int = 1, disks: int = 1, flags: tuple[str, ...] = ()
+    ) -> Iterator[Store]:
         """The delays hold from the founding on, so that no node remembers a shorter one."""
         with Network() as network:
             set_rates(network, self.mbit or (mbit,))
             for pair, ms in zip(network.pairs, cycle(self.round_trip_ms or round_trip_ms)):
                 network.set_round_trip(*pair, ms)
-            with running(self.kind, self.program, network, self.logs.resolve(), nodes_per_site) as store:
+            with running(self.kind, self.program, network, self.logs.resolve(), nodes_per_site, disks, flags) as store:
                 yield store
 
 

@@ -10,11 +10,14 @@ import secrets
 import socket
 import subprocess
 import tempfile
+import threading
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from itertools import permutations
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -27,6 +30,8 @@ BUCKET = "sites"
 # No other program has ports in these namespaces.
 FIRST_PORT = 9000
 MEMORY = Path("/dev/shm")
+# So many clients fill a store, which hides the round trips of their puts.
+CLIENTS = 24
 
 
 class Answer(NamedTuple):
@@ -45,24 +50,36 @@ class Node:
     port: int
     processes: Processes
 
+    def kill(self) -> None:
+        self.processes.close()
+        self.processes.started.clear()
+
 
 class Store(ExitStack):
     """The nodes of one store. They are killed at the end of the block."""
 
-    def __init__(self, program: str, network: Network, logs: Path, nodes_per_site: int) -> None:
+    def __init__(self, program: str, network: Network, logs: Path, nodes_per_site: int, disks: int, flags: Sequence[str]) -> None:
         super().__init__()
-        self.program, self.network, self.logs = program, network, logs
+        self.program, self.network, self.logs, self.disks = program, network, logs, disks
         # Garage accepts only keys of this form.
         self.key = Key(f"GK{secrets.token_hex(12)}", secrets.token_hex(32))
         self.data = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="holdfast-sites-", dir=MEMORY if MEMORY.is_dir() else None)))
-        self.nodes = []
+        # Every node of Holdfast gets these.
+        self.flags = flags
+        self.nodes: list[Node] = []
         for site in network.sites:
-            for number in range(nodes_per_site):
-                name = f"{zone(site)}{number + 1}"
-                (logs / name).mkdir(parents=True, exist_ok=True)
-                (logs / name / "log").write_bytes(b"")
-                processes = self.enter_context(Processes(logs / name))
-                self.nodes.append(Node(name, site, network.address(site), FIRST_PORT + PORTS_PER_NODE * number, processes))
+            for _ in range(nodes_per_site):
+                self.add_node(site)
+
+    def add_node(self, site: int) -> Node:
+        """Gives a further node its name, ports and log, and does not start it."""
+        number = sum(node.site == site for node in self.nodes)
+        name = f"{zone(site)}{number + 1}"
+        (self.logs / name).mkdir(parents=True, exist_ok=True)
+        (self.logs / name / "log").write_bytes(b"")
+        processes = self.enter_context(Processes(self.logs / name))
+        self.nodes.append(Node(name, site, self.network.address(site), FIRST_PORT + PORTS_PER_NODE * number, processes))
+        return self.nodes[-1]
 
     def launch(self, node: Node) -> None:
         raise NotImplementedError
@@ -79,8 +96,12 @@ class Store(ExitStack):
     def kill(self, site: int) -> None:
         for node in self.nodes:
             if node.site == site:
-                node.processes.close()
-                node.processes.started.clear()
+                node.kill()
+
+    @contextmanager
+    def hurried(self, site: int) -> Iterator[None]:
+        """Does during the block what an operator must do for a returned site to catch up at once."""
+        yield
 
     def connect(self, site: int, within_s: float) -> socket.socket:
         with self.network.inside(site):
@@ -110,6 +131,23 @@ class Store(ExitStack):
             raise RuntimeError(f"{method} {target} in site {zone(site)} was answered with {answer.status}: {answer.body[:300]!r}")
         return answer
 
+    def put_all(self, keys: list[str], body_of: Callable[[str], bytes]) -> None:
+        """Puts objects in the first site. The clients keep their connections, because many puts would use up the ports."""
+
+        def put(own: list[str]) -> None:
+            with self.connect(0, READY_S_MAX) as connection:
+                for key in own:
+                    body = body_of(key)
+                    connection.sendall(request_head(self.key, "PUT", f"/{BUCKET}{key}", len(body)) + body)
+                    with http.client.HTTPResponse(connection, method="PUT") as answer:
+                        answer.begin()
+                        text = answer.read()
+                    if answer.status != 200:
+                        raise RuntimeError(f"PUT {key} was answered with {answer.status}: {text[:300]!r}")
+
+        with ThreadPoolExecutor(CLIENTS) as clients:
+            list(clients.map(put, (keys[first::CLIENTS] for first in range(CLIENTS))))
+
     def wait_until_serving(self, site: int) -> None:
         def site_takes_a_put() -> bool:
             return self.request(site, "PUT", f"/ready-{site}", b"ready", within_s=5).status == 200
@@ -118,12 +156,19 @@ class Store(ExitStack):
 
 
 class Holdfast(Store):
-    def launch(self, node: Node) -> None:
-        command = [self.program, "server", f"--data={self.data / node.name}", "--capacity=10GB", "--log-format=plain"]
+    def launch(self, node: Node, *flags: str) -> None:
+        command = [self.program, "server", "--capacity=10GB", "--log-format=plain", *self.flags, *flags]
+        if self.disks == 1:
+            command.append(f"--data={self.data / node.name}")
+        else:
+            command.append("--allow-shared-disk")
+            for directory in (self.data / node.name / f"d{number + 1}" for number in range(self.disks)):
+                directory.mkdir(parents=True, exist_ok=True)
+                command.append(f"--data={directory}")
         command += [f"--name={node.name}", f"--host={node.name}", f"--zone={zone(node.site)}"]
         command += [f"--{name}-bind={node.address}:{node.port + offset}" for offset, name in enumerate(("s3", "rest", "node"))]
         seeds = ",".join(f"{other.address}:{other.port + 2}" for other in self.nodes)
-        command += [f"--cluster-of={len(self.nodes)}", f"--join={seeds}", f"--cluster-secret-file={self.data / 'secret'}"]
+        command += [f"--cluster-of={len(self.nodes) * self.disks}", f"--join={seeds}", f"--cluster-secret-file={self.data / 'secret'}"]
         settings = {"ROOT_ACCESS_KEY": self.key.id, "ROOT_SECRET_KEY": self.key.secret, "ADMIN_TOKEN": self.key.secret}
         settings["LOG"] = os.environ.get("HOLDFAST_LOG", "info")
         node.processes.start([*self.network.wrapper(node.site), *command], **{f"HOLDFAST_{name}": text for name, text in settings.items()})
@@ -142,7 +187,7 @@ class Holdfast(Store):
                 members = self.get(node, "/v1/cluster")["members"]
             except OSError as error:
                 raise RuntimeError(f"{node.name} has no status: {error}") from None
-            if sum(member["up"] for member in members) < len(self.nodes):
+            if sum(member["up"] for member in members) < len(self.nodes) * self.disks:
                 raise RuntimeError(f"{node.name} sees only {[member['name'] for member in members if member['up']]}")
 
         node.processes.retry(sees_all_members)
@@ -157,11 +202,15 @@ class Holdfast(Store):
         """Runs the command line against the first node of a site, and returns its output."""
         endpoint = f"http://{self.network.address(site)}:{FIRST_PORT + 1}"
         variables = {"HOME": str(self.data), "HOLDFAST_REST_ENDPOINT": endpoint, "HOLDFAST_ADMIN_TOKEN": self.key.secret}
+        variables["HOLDFAST_ENDPOINT"] = f"http://{self.network.address(site)}:{FIRST_PORT}"
+        variables |= {"AWS_ACCESS_KEY_ID": self.key.id, "AWS_SECRET_ACCESS_KEY": self.key.secret}
         words = [*self.network.wrapper(site), self.program, *arguments]
         return subprocess.run(words, env=variables, capture_output=True, text=True, check=check, timeout=READY_S_MAX).stdout
 
 
 class Garage(Store):
+    """One of its processes serves all disks of a machine, so their number changes nothing between sites."""
+
     def launch(self, node: Node) -> None:
         node.processes.start([*self.words(node), "server"], RUST_LOG="warn")
 
@@ -177,15 +226,46 @@ class Garage(Store):
             self.launch(node)
         form_garage(self.nodes[0].processes, [self.words(node) for node in self.nodes], [node.site for node in self.nodes], *self.key)
 
+    @contextmanager
+    def hurried(self, site: int) -> Iterator[None]:
+        """Left alone, Garage compares its tables every ten minutes, and then waits ten more for a block that it lacks."""
+        node, has_ended = next(node for node in self.nodes if node.site == site), threading.Event()
+
+        def run(*arguments: str, on: Node = node) -> str:
+            outputs: list[str] = []
+            on.processes.retry(lambda: outputs.append(on.processes.run([*self.words(on), *arguments])))
+            return outputs[0]
+
+        def repair() -> None:
+            # Nodes would dial each other again only after half a minute.
+            for one, other in permutations(self.nodes, 2):
+                if node in (one, other):
+                    run("node", "connect", run("node", "id", "--quiet", on=other).strip(), on=one)
+            run("worker", "set", "resync-worker-count", "8")
+            run("worker", "set", "resync-tranquility", "0")
+            run("repair", "--all-nodes", "--yes", "tables")
+            while not has_ended.wait(2):
+                run("repair", "--yes", "blocks")
+
+        with ThreadPoolExecutor(1) as operator:
+            repairing = operator.submit(repair)
+            try:
+                yield
+            finally:
+                has_ended.set()
+        repairing.result()
+
 
 def zone(site: int) -> str:
     return chr(ord("a") + site)
 
 
 @contextmanager
-def running(kind: type[Store], program: str, network: Network, logs: Path, nodes_per_site: int = 1) -> Iterator[Store]:
+def running(
+    kind: type[Store], program: str, network: Network, logs: Path, nodes_per_site: int = 1, disks: int = 1, flags: Sequence[str] = ()
+) -> Iterator[Store]:
     """Founds a store with one bucket, and waits until each site takes a put."""
-    with kind(program, network, logs, nodes_per_site) as store:
+    with kind(program, network, logs, nodes_per_site, disks, flags) as store:
         store.found()
         # A try whose answer was lost may have made the bucket.
         until(lambda: store.request(0, "PUT", "").status in (200, 409), READY_S_MAX)

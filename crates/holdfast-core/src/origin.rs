@@ -6,6 +6,10 @@ use crate::wire::effect::{ClientToken, Effect};
 use crate::wire::message::{Message, OpId};
 use crate::wire::request::Answer;
 
+/// A home that makes progress renews a go-ahead of this age, in milliseconds. Its next step or resend must follow before
+/// the forwarding node tries another home.
+pub(crate) const RENEW_AFTER_MS: u64 = 500;
+
 /// Where a request came from. The answer goes there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
@@ -20,6 +24,8 @@ pub(crate) enum Origin {
         /// When the go-ahead ends, in monotonic microseconds. The write must not begin later, because the forwarding
         /// node may try another home then.
         until_us: u64,
+        /// When the go-ahead is due for renewal, in monotonic microseconds. Never, if the request needs none.
+        renew_us: u64,
         /// The highest tick that the go-ahead allows. The next home covers attempts up to this tick.
         up_to: Tick,
         /// The highest tick that earlier homes may have given to this write. 0 if none of them had a go-ahead.
@@ -53,6 +59,18 @@ impl Origin {
     pub(crate) fn request_go_ahead<'a>(self, step: &mut impl Step<'a>, op: OpId, up_to: Tick) {
         if let Self::Forwarded { by, op: forward, .. } = self {
             step.send(by, Message::GoAheadRequest { op, forward, up_to }, About::default());
+        }
+    }
+
+    /// Renews the go-ahead if that is due. The forwarding node would otherwise give the write to another home, and
+    /// ignore this node's answer. Call this at each step of a long write, as steps that succeed cause no resend.
+    pub(crate) fn renew_go_ahead<'a>(&mut self, step: &mut impl Step<'a>, op: OpId) {
+        if let Self::Forwarded { renew_us, up_to, .. } = self
+            && *renew_us <= step.now().mono_us
+        {
+            let up_to = *up_to;
+            *renew_us = step.now().after_ms(RENEW_AFTER_MS);
+            self.request_go_ahead(step, op, up_to);
         }
     }
 

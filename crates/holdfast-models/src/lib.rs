@@ -15,11 +15,12 @@
 //! | [`locks`] | V2, V7, V8, V10 | does a lock hold, and is a removal forgotten safely? |
 //! | [`absence`] | X1 | when may a replaced body be freed while members are absent? |
 //! | [`witness`] | W1 to W5, T1 | can two servers and a witness lose a host whenever the budget says so? |
+//! | [`damage`] | R3, with S2, E8, H2, L5 | when may a damaged member set its rows aside, and does healing end? |
 //!
 //! The tests take under a minute. `main.rs` checks larger scopes, of up to 4.2 million states.
 //!
-//! **Weak**: one key, at most three writes, fixed homes except in [`joint`] and [`witness`]. Clocks are only
-//! ordered.
+//! **Weak**: one key, at most three writes, fixed homes except in [`joint`], [`witness`] and [`damage`].
+//! Clocks are only ordered.
 
 // Layer: the model checker, and the parts that models share.
 pub mod in_flight;
@@ -28,6 +29,7 @@ pub mod search;
 
 // Layer: the models.
 pub mod absence;
+pub mod damage;
 pub mod gc_barrier;
 pub mod joint;
 pub mod leases;

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use holdfast_models::absence::{Absence, AbsenceScope, TwinSource};
+use holdfast_models::damage::{Block, DamageFault, DamageModel, DamageScope};
 use holdfast_models::gc_barrier::{BarrierPromises, BarrierRules, BarrierScope, GcBarrier};
 use holdfast_models::joint::{Joint, JointScope};
 use holdfast_models::lives::{Lives, LivesRules, LivesScope};
@@ -56,6 +57,9 @@ fn main() -> ExitCode {
     }
     for (name, scope) in witness_scopes() {
         kept &= !is_selected(name) || is_kept(name, &Witness { scope, planted: None });
+    }
+    for (name, scope) in damage_scopes() {
+        kept &= !is_selected(name) || is_kept(name, &DamageModel { scope, dropped: &[] });
     }
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -150,6 +154,28 @@ fn barrier_scopes() -> Vec<(&'static str, BarrierScope)> {
         ("gc barrier, two collectors", two_collectors),
         ("gc barrier, three homes", three_homes),
     ]
+}
+
+fn damage_scopes() -> Vec<(&'static str, DamageScope<'static>)> {
+    use Block::{Hints, Registry, Rows};
+    use DamageFault::{DamageTable, Leave, LoseDisk, Move, Remove};
+    let scopes: [(_, &[DamageFault]); 3] = [
+        (
+            "damage, two tables and a move",
+            &[Move, DamageTable(0, Rows), DamageTable(5, Registry)],
+        ),
+        (
+            "damage, two tables and an absence",
+            &[DamageTable(0, Rows), DamageTable(5, Hints), Leave(4)],
+        ),
+        (
+            "damage, a removal and a lost disk",
+            &[Remove(4), LoseDisk(0), DamageTable(0, Registry)],
+        ),
+    ];
+    scopes
+        .map(|(name, faults)| (name, DamageScope::budget_of_two(faults)))
+        .into()
 }
 
 fn joint_scopes() -> Vec<(&'static str, JointScope)> {

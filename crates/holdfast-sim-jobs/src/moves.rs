@@ -20,7 +20,7 @@ const SOURCE_CHANGED: &str = "the source changes during a move";
 const HALF_DONE: &str = "a move fails between copy and deletion";
 
 pub const CASES: &[&str] = &[MOVED, TARGET_EXISTS, SOURCE_CHANGED, HALF_DONE];
-pub const PLANTED: &[(Planted, u64)] = &[(Planted::MoveDeletesByEtag, 1), (Planted::MoveCopiesWithoutRound, 7)];
+pub const PLANTED: &[(Planted, u64)] = &[(Planted::MoveDeletesByEtag, 1), (Planted::MoveCopiesWithoutRound, 3)];
 
 const BUCKETS: [&str; 2] = ["left", "right"];
 const GROUPS: usize = 5;

@@ -14,9 +14,6 @@ pub enum Exemption {
     /// `Converged`: no client was told of an upload, and the only home with its row lost its disk. Another member keeps
     /// the row until its deadline (rule D10).
     UnopenedUploadLeft,
-    /// `MissedBytesCrossOnce`, `CatchUpFillsLink`: a fault of the product. Each repair of a key reads the small bodies of all
-    /// homes, and is repeated if a thin link delays them.
-    SmallBodiesCrossRepeatedly,
     /// `ReadsCurrent`, exception 1 of the manual: the writer was cut off from all members that the reader hears.
     HintsBeyondPartition,
     /// `ReadsCurrent`, exception 1: a stand-in still holds a value that the absent homes have replaced.

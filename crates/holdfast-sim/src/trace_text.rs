@@ -12,6 +12,7 @@ use holdfast_core::types::ids::{ChunkId, Dot, Tick, VersionId};
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::message::{Envelope, Message, ReadResult, ShardRows, VersionsHeld, WritePurpose};
 use holdfast_core::wire::piece_message::{PieceReply, PieceRequest};
+use holdfast_core::wire::pull_message::{PullReply, PullRequest};
 use holdfast_core::wire::request::{Answer, ClientRequest, PageEntry, PutValue, Request, UploadStep};
 use holdfast_core::wire::round_message::{Proposal, RoundRequest};
 
@@ -140,6 +141,8 @@ pub fn kind(message: &Message) -> u64 {
         // All five bits are taken, so these share the numbers of their counterparts for copies.
         Message::Piece { op, .. } => (9, *op),
         Message::PieceReply { op, .. } => (10, *op),
+        Message::Pull { op, .. } => (3, *op),
+        Message::PullReply { op, .. } => (4, *op),
     };
     op.0 << 5 | tag
 }
@@ -205,6 +208,8 @@ pub fn envelope(envelope: &Envelope) -> String {
         Message::Round { op, ask } => format!("round {:x} {}", op.0, round(ask)),
         Message::Piece { op, ask } => format!("piece {:x} {}", op.0, piece_request(ask)),
         Message::PieceReply { op, reply } => format!("piece reply {:x} {}", op.0, piece_reply(reply)),
+        Message::Pull { op, ask } => format!("pull {:x} {}", op.0, pull_request(ask)),
+        Message::PullReply { op, reply } => format!("pull reply {:x} {}", op.0, pull_reply(reply)),
         Message::WriteChunk {
             op, header, stands_for, ..
         } => format!("write {:x} copy of {} for {stands_for:?}", op.0, chunk(header.id)),
@@ -244,6 +249,25 @@ pub fn piece(piece: Piece) -> String {
 #[must_use]
 pub fn piece_id(id: PieceId) -> String {
     format!("{} of {}", piece(id.piece), chunk(id.chunk))
+}
+
+fn pull_request(ask: &PullRequest) -> String {
+    match ask {
+        PullRequest::Offer(records) => format!("offer {:?}", Vec::from_iter(records.iter().map(|(of, _)| &of.key))),
+        PullRequest::Fetch(records) => format!("fetch {:?}", Vec::from_iter(records.iter().map(|(of, _)| &of.key))),
+    }
+}
+
+fn pull_reply(reply: &PullReply) -> String {
+    let PullReply::Records(fetched) = reply else {
+        return short(reply);
+    };
+    let records = (fetched.records.iter()).map(|(of, copy)| format!("{:?} {}", of.key, record(&copy.record)));
+    format!(
+        "for {} keys has {}",
+        fetched.key_count,
+        Vec::from_iter(records).join("; ")
+    )
 }
 
 fn piece_request(ask: &PieceRequest) -> String {

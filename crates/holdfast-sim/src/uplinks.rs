@@ -2,7 +2,7 @@
 //!
 //! An uplink sends one transfer at a time: records first, and then the pieces of clients. Other messages overtake them, as they do on a
 //! connection of their own. The queues report to their nodes as the runtime's do. Under a limit, each machine
-//! paces the pieces of its background work to its share of that limit.
+//! paces the transfers of its background work to its share of that limit.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,6 +13,15 @@ use holdfast_core::wire::message::{Envelope, OpId};
 
 /// Seeds shrink their chunks, and their rates with them. Records keep their real size, and so cross at 5 Mbit/s or more.
 const RECORD_BYTES_PER_S_MIN: u64 = 625_000;
+
+/// The rate at which a message crosses a link, or passes a limit, of `bytes_per_s`.
+fn rate_for(envelope: &Envelope, bytes_per_s: u64) -> u64 {
+    if Transfer::of(&envelope.message).is_some_and(Transfer::is_of_records) {
+        bytes_per_s.max(RECORD_BYTES_PER_S_MIN)
+    } else {
+        bytes_per_s
+    }
+}
 
 /// The latency and bandwidth of the links between sites.
 #[derive(Clone, Copy, Debug)]
@@ -56,8 +65,8 @@ pub struct Uplinks {
     report_us: u64,
     /// The most bytes of background work that leave a site in a second. 0: no limit.
     limit_bytes_per_s: u64,
-    /// Until when each machine has used up its share of the limit.
-    booked_until_us: BTreeMap<usize, u64>,
+    /// Until when each machine has used up its share of the limit: by all transfers, and by records, which overtake.
+    booked_until_us: BTreeMap<usize, [u64; 2]>,
     /// The bytes of all transfers that have left their sites.
     pub crossed_bytes: u64,
 }
@@ -83,15 +92,20 @@ impl Uplinks {
     }
 
     /// Books a transfer under the limit, and returns when it may leave.
-    fn book(&mut self, now_us: u64, from: usize, transfer: Transfer, envelope: &Envelope) -> u64 {
+    fn book(&mut self, now_us: u64, from: usize, envelope: &Envelope) -> u64 {
         let is_background = DiskClass::of_request(envelope.header.request) == DiskClass::Background;
-        if self.limit_bytes_per_s == 0 || !is_background || matches!(transfer, Transfer::Record(_)) {
+        if self.limit_bytes_per_s == 0 || !is_background {
             return now_us;
         }
         let senders = self.sites.iter().filter(|site| **site == self.sites[from]).count() as u64;
-        let ((head, payload), until_us) = (encode(envelope), self.booked_until_us.entry(from).or_default());
-        let due_us = now_us.max(*until_us);
-        *until_us = due_us + (head.len() + payload.len()) as u64 * senders * 1_000_000 / self.limit_bytes_per_s;
+        let (head, payload) = encode(envelope);
+        let bytes = (head.len() + payload.len()) as u64;
+        let lanes = 1 + usize::from(Transfer::of(&envelope.message).is_some_and(Transfer::is_of_records));
+        let mut due_us = now_us;
+        for until_us in &mut self.booked_until_us.entry(from).or_default()[..lanes] {
+            due_us = now_us.max(*until_us);
+            *until_us = due_us + bytes * senders * 1_000_000 / rate_for(envelope, self.limit_bytes_per_s);
+        }
         due_us
     }
 
@@ -122,7 +136,7 @@ impl Uplinks {
             self.report_us = now_us + REPORT_EVERY_US;
         }
         let queued = QueuedTransfer {
-            due_us: transfer.map_or(now_us, |transfer| self.book(now_us, from, transfer, &envelope)),
+            due_us: transfer.map_or(now_us, |_| self.book(now_us, from, &envelope)),
             from,
             to,
             envelope,
@@ -151,10 +165,7 @@ impl Uplinks {
             let (head, payload) = encode(&next.envelope);
             let bytes = (head.len() + payload.len()) as u64;
             self.crossed_bytes += bytes;
-            let bytes_per_s = match next.transfer {
-                Some(Transfer::Record(_)) => self.wide_area.bytes_per_s.max(RECORD_BYTES_PER_S_MIN),
-                _ => self.wide_area.bytes_per_s,
-            };
+            let bytes_per_s = rate_for(&next.envelope, self.wide_area.bytes_per_s);
             uplink.sending = Some((next, now_us + bytes * 1_000_000 / bytes_per_s));
         }
     }

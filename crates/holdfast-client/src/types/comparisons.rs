@@ -13,8 +13,8 @@ pub struct PendingComparison {
     pub member: String,
     /// `records` or `chunks`
     pub data: String,
-    /// `catch_up`, `own_refill`, `member_refill`, `third_refill`, `damaged_table`, `incomplete_registry`,
-    /// `unreadable_chunks`, `repair` or `routine`. Later releases may add reasons
+    /// `catch_up`, `own_refill`, `member_refill`, `third_refill`, `damaged_table`, `damaged_range`,
+    /// `incomplete_registry`, `unreadable_chunks`, `repair` or `routine`. Later releases may add reasons
     pub reason: String,
     /// `running`, `due`, or what must come first: `deliveries`, `old_writes`, `partner`, `handover`, `gossip` or
     /// `records`

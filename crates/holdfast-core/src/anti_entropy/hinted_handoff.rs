@@ -3,16 +3,17 @@
 //!
 //! Each home has one walk at a time. The walk delivers records first, several at once, and then
 //! moves chunks to the worklist of strays: a reader finds a chunk on any node, but cannot ask for a key that it has
-//! never heard of.
+//! never heard of. A far home is first offered the records, because it may be pulling them from others (rule A3).
 //!
 //! **Invariants.** A home is crossed off a hint only when it has confirmed exactly what the hint
 //! holds at that moment, or when the worklist names the chunk. What fails is tried again for ever, with pauses of up to
 //! a minute.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
+use crate::anti_entropy::pull::offer::{Offer, can_pull};
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::strays::list_chunk;
 use crate::layout::MemberRole;
@@ -20,7 +21,9 @@ use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::hints::{Role, load_for_owed_keys};
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
+use crate::replica::rows::moved::PAGE_ROWS_MAX;
 use crate::replica::step::{About, Step};
+use crate::types::backoff::Backoff;
 use crate::types::context::Context;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
@@ -46,11 +49,8 @@ const WALK_PAUSE_MS: u64 = 20;
 /// up exist because the home was slow, and by then it has the write.
 const FIRST_WAIT_MS: u64 = 1_000;
 
-/// The longest pause between two walks over the hints for one home, in milliseconds.
-const BACKOFF_MS_MAX: u64 = 60_000;
-
-/// The longest backoff of a handoff while a table is damaged, because setting the rows aside waits for it (rule R3).
-const DAMAGED_BACKOFF_MS_MAX: u64 = 5_000;
+/// The pauses between the walks over the hints for one home.
+const BACKOFF: Backoff = Backoff::new(2 * FIRST_WAIT_MS, 60_000);
 
 /// How long a home may take to confirm a hint before the hint is left to the next walk, in milliseconds.
 const CONFIRM_WAIT_MS: u64 = 5_000;
@@ -121,8 +121,12 @@ struct HandoffOp {
     /// The key at which the handoff's scan of the hints continues.
     from: Vec<u8>,
     /// When the handoff's pause ends, in monotonic microseconds.
-    paused_until_us: Option<u64>,
-    backoff_ms: u64,
+    paused_until_us: u64,
+    backoff: Backoff,
+    /// The offer of hinted records that a far home is pulling.
+    offer: Option<Offer>,
+    /// The hints that wait for their delivery, each with the digest that the home has confirmed in an offer.
+    records: VecDeque<(Place, Option<Digest>)>,
     /// The number of undelivered hints for this home at the end of the previous walk, or at the start of the handoff.
     owed_count: u64,
     /// The keys of the next hints of chunks, kept while their rows are being loaded.
@@ -136,19 +140,22 @@ impl HandoffOp {
             home,
             stage: Stage::Records,
             from: Vec::new(),
-            paused_until_us: Some(step.now().after_ms(FIRST_WAIT_MS)),
-            backoff_ms: FIRST_WAIT_MS,
+            paused_until_us: step.now().after_ms(FIRST_WAIT_MS),
+            backoff: BACKOFF,
+            offer: None,
+            records: VecDeque::new(),
             owed_count: step.hints().index().owed_to(home),
             chunks: Vec::new(),
         }
     }
 
     fn walk(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        if let Some(until_us) = self.paused_until_us {
-            if step.now().mono_us < until_us {
-                return Progress::Until(until_us);
-            }
-            self.paused_until_us = None;
+        if step.now().mono_us < self.paused_until_us {
+            return Progress::Until(self.paused_until_us);
+        }
+        if let Some(offer) = &mut self.offer {
+            offer.repeat_if_overdue(step);
+            return Progress::Until(step.now().after_ms(RESEND_MS));
         }
         if self.stage == Stage::Records {
             return self.walk_records(step);
@@ -160,23 +167,29 @@ impl HandoffOp {
         let delivering = &step.anti_entropy.handoffs.delivering;
         let in_flight = delivering.iter().filter(|(home, _)| *home == self.home).count();
         let room = IN_FLIGHT_MAX.saturating_sub(in_flight);
-        if room > 0 {
-            // Load the keys of a full batch of hints, because deliveries that end during the load free more room.
-            let load = load_for_owed_keys(Space::Hints, self.home, &self.from, IN_FLIGHT_MAX);
-            if let Some(suspended) = step.await_rows(load) {
+        if room > 0 && self.records.is_empty() {
+            let is_offered = step.is_far(self.home) && can_pull(step, self.home);
+            let page_max = if is_offered { PAGE_ROWS_MAX } else { IN_FLIGHT_MAX };
+            if let Some(suspended) = step.await_rows(load_for_owed_keys(Space::Hints, self.home, &self.from, page_max))
+            {
                 return suspended;
             }
-            let (places, is_end) = self.next_keys(step, Space::Hints, room);
-            for key in &places {
-                if let Some((place, _)) = Place::parse(key) {
-                    DeliverOp::spawn(step, self.home, place);
-                }
-            }
-            if is_end && places.is_empty() && in_flight == 0 {
-                self.stage = Stage::Chunks;
-                self.from = Vec::new();
+            let (keys, is_end) = self.next_keys(step, Space::Hints, page_max);
+            if is_end && keys.is_empty() && in_flight == 0 {
+                (self.stage, self.from) = (Stage::Chunks, Vec::new());
                 return self.next_chunks(step);
             }
+            let places = keys.iter().filter_map(|key| Some(Place::parse(key)?.0));
+            if is_offered && !keys.is_empty() {
+                let records =
+                    Vec::from_iter(places.filter_map(|place| step.hints().digest(&place).map(|it| (place, it))));
+                self.id = self.offer.insert(Offer::begin(step, step.me(), self.home, records)).op;
+            } else {
+                self.records.extend(places.map(|place| (place, None)));
+            }
+        }
+        for (place, confirmed) in self.records.drain(..room.min(self.records.len())) {
+            DeliverOp::spawn(step, self.home, place, confirmed);
         }
         Progress::Until(step.now().after_ms(WALK_PAUSE_MS))
     }
@@ -244,12 +257,13 @@ impl HandoffOp {
             handoff.stuck_count = owed_throughout;
         }
         (self.stage, self.from, self.chunks) = (Stage::Records, Vec::new(), Vec::new());
+        // The pause stays short while a table is damaged, because setting the rows aside waits for it (rule R3).
         if step.anti_entropy.damage.is_lasting() {
-            self.backoff_ms = self.backoff_ms.min(DAMAGED_BACKOFF_MS_MAX);
+            self.backoff.reset();
         }
-        self.paused_until_us = Some(step.now().after_ms(self.backoff_ms));
-        self.backoff_ms = (self.backoff_ms * 2).min(BACKOFF_MS_MAX);
-        Progress::Until(step.now().after_ms(self.backoff_ms))
+        self.backoff.fail(step.now());
+        self.paused_until_us = self.backoff.due_us();
+        Progress::Until(self.paused_until_us)
     }
 
     fn finish(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
@@ -267,11 +281,12 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
         true
     }
 
-    fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        self.walk(step)
-    }
-
-    fn reply(&mut self, step: &mut AntiEntropyStep<'_>, _: NodeId, _: Message) -> Progress {
+    fn reply(&mut self, step: &mut AntiEntropyStep<'_>, _: NodeId, message: Message) -> Progress {
+        if let (Some(offer), Message::PullReply { reply, .. }) = (&mut self.offer, message)
+            && let Some(records) = offer.take_reply(step.now().mono_us, *reply)
+        {
+            (self.offer, self.records) = (None, records.into());
+        }
         self.walk(step)
     }
 
@@ -287,11 +302,11 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
         if node == self.home {
             return self.finish(step);
         }
-        Progress::Until(step.now().after_ms(WALK_PAUSE_MS))
+        Progress::Unchanged
     }
 }
 
-/// The delivery of one hinted record to its home.
+/// The delivery of one hinted record to its home. If the home has confirmed the record already, only its end is left.
 struct DeliverOp {
     id: OpId,
     home: NodeId,
@@ -302,13 +317,14 @@ struct DeliverOp {
     /// The member that is sent the record: `home`, or a present home once that has refused it.
     receiver: NodeId,
     is_confirmed: bool,
+    is_far: bool,
     /// When the hinted record was read, in Unix milliseconds, so that the message can expire (rule G2).
     content_ms: u64,
-    timeout_us: u64,
+    begun_us: u64,
 }
 
 impl DeliverOp {
-    fn spawn(step: &mut AntiEntropyStep<'_>, home: NodeId, place: Place) {
+    fn spawn(step: &mut AntiEntropyStep<'_>, home: NodeId, place: Place, confirmed: Option<Digest>) {
         if !step.anti_entropy.handoffs.delivering.insert((home, place.clone())) {
             return;
         }
@@ -316,12 +332,13 @@ impl DeliverOp {
             id: step.new_op(),
             home,
             place,
-            sent: Digest::default(),
+            sent: confirmed.unwrap_or_default(),
             write: None,
             receiver: home,
-            is_confirmed: false,
+            is_confirmed: confirmed.is_some(),
+            is_far: step.is_far(home),
             content_ms: 0,
-            timeout_us: 0,
+            begun_us: 0,
         };
         step.spawned.push(Box::new(op));
     }
@@ -351,12 +368,16 @@ impl DeliverOp {
                 About::as_of(self.content_ms),
             );
         }
-        Progress::Until(step.now().after_ms(RESEND_MS).min(self.timeout_us))
+        Progress::Until(step.now().after_ms(RESEND_MS).min(self.timeout_us(step)))
+    }
+
+    fn timeout_us(&self, step: &AntiEntropyStep<'_>) -> u64 {
+        step.timeouts_begin_us(self.id, self.begun_us) + CONFIRM_WAIT_MS * 1_000
     }
 
     fn finish(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
         let is_kept = self.is_confirmed && step.layouts().handover() == HandoverStage::Hints;
-        if self.write.is_some() && !is_kept {
+        if (self.write.is_some() || self.is_confirmed) && !is_kept {
             step.note_hint_sent(self.home);
         }
         step.anti_entropy
@@ -372,19 +393,32 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
         self.id
     }
 
+    /// Bytes that go to another site yield to clients, and keep to the limit of the uplink (rule Z4).
+    fn is_background(&self) -> bool {
+        self.is_far
+    }
+
     fn load(&self, _: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
+        let hint = || Load::row(Space::Hints, &self.place.row_key());
         match event {
-            OperationEvent::Start => Load::key(&self.place, KeyRows::read(WantedBodies::All)),
-            OperationEvent::Reply(..) if !self.place.version.is_null() => {
-                Load::row(Space::Hints, &self.place.row_key()).and(Load::index(&self.place))
+            OperationEvent::Start if !self.is_confirmed => Load::key(&self.place, KeyRows::read(WantedBodies::All)),
+            OperationEvent::Start | OperationEvent::Reply(..) if !self.place.version.is_null() => {
+                hint().and(Load::index(&self.place))
             }
-            OperationEvent::Reply(..) | OperationEvent::Timer => Load::row(Space::Hints, &self.place.row_key()),
+            OperationEvent::Start | OperationEvent::Reply(..) | OperationEvent::Timer => hint(),
             _ => Load::NONE,
         }
     }
 
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        (self.content_ms, self.timeout_us) = (step.now().wall_ms, step.now().after_ms(CONFIRM_WAIT_MS));
+        if self.is_confirmed {
+            // The home's record has the confirmed digest, so it has the hint's context unless the hint has changed.
+            if let Ok(Some(hint)) = step.hints().read(&self.place) {
+                let _ = (step.hints_mut()).strike_off(&self.place, self.home, self.sent, hint.record.context());
+            }
+            return self.finish(step);
+        }
+        (self.content_ms, self.begun_us) = (step.now().wall_ms, step.now().mono_us);
         match self.read(step) {
             Ok(()) if self.write.is_some() => return self.send(step),
             Err(ReadError::Corrupt) => step.hints_mut().note_damaged(Space::Hints, &self.place.row_key()),
@@ -395,7 +429,7 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
 
     fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
         match message {
-            _ if from != self.receiver => return Progress::Until(step.now().after_ms(RESEND_MS).min(self.timeout_us)),
+            _ if from != self.receiver => return Progress::Unchanged,
             Message::WriteReply {
                 result: Ok(receipt), ..
             } => {
@@ -424,7 +458,7 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
     }
 
     fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        if step.now().mono_us >= self.timeout_us {
+        if step.now().mono_us >= self.timeout_us(step) {
             if step.is_planted(Planted::HintGivenUp) {
                 let _ = step
                     .hints_mut()
@@ -439,6 +473,6 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
         if node == self.receiver {
             return self.finish(step);
         }
-        Progress::Until(step.now().after_ms(RESEND_MS).min(self.timeout_us))
+        Progress::Unchanged
     }
 }

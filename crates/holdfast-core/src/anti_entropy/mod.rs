@@ -1,16 +1,19 @@
 //! Anti-entropy: finds and repairs what differs between the homes of a key (rules A1, A2, H3;
 //! Dynamo §4.6, §4.7).
 //!
-//! [`read_repair`] makes all copies of a key equal, and [`hinted_handoff`] delivers what a home missed while it was
-//! away. [`damage`] finds and repairs what this disk cannot read. [`comparisons`] find what differs between two nodes,
+//! [`read_repair`] makes all copies of a key equal, and by a [`pull`] one home fetches many records.
+//! [`hinted_handoff`] delivers what a home missed while it was away. [`damage`] finds and repairs what this disk cannot read. [`comparisons`] find what differs between two nodes,
 //! and [`on_demand`] runs all of that for an operator.
 //!
 //! Each part owns its fields of [`AntiEntropy`], and this file passes the node's events on to the parts. One flow runs
 //! against the layers: while a repair on demand is running, the parts below it report to its [`RepairProgress`].
 
-// Layer: moving one key or chunk to a home.
-mod hinted_handoff;
+// Layer: bringing records to a home.
+pub(crate) mod pull;
 pub(crate) mod read_repair;
+
+// Layer: hints.
+mod hinted_handoff;
 
 // Layer: damage on this disk.
 pub(crate) mod damage;
@@ -57,6 +60,7 @@ pub(crate) struct AntiEntropy {
     /// The progress of the repair on demand, which an operator asks for.
     repair: RepairProgress,
     key_repairs: KeyRepairs,
+    pulls: pull::Pulls,
     handoffs: Handoffs,
     damage: KnownDamage,
     lasting: LastingDamage,

@@ -512,9 +512,9 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
         self.write_merged(step)
     }
 
-    fn layout_changed(&mut self, step: &mut AntiEntropyStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         self.is_partial = true;
-        Some(self.finish(step))
+        self.finish(step)
     }
 
     fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, node: NodeId) -> Progress {

@@ -243,6 +243,12 @@ fn incoming_bytes(step: &ReplicaStep<'_>, wanted: &WantedPiece, sources: &[Sourc
     sources.iter().map(cost).min().unwrap_or(wanted.chunk_length)
 }
 
+/// Whether a chunk has changed on this disk while its piece was being made (rule E7). A client may repeat a failed
+/// write after the homes have answered the last survey. The asker then asks again, and finds the new piece.
+fn is_survey_outdated(step: &ReplicaStep<'_>, id: PieceId) -> bool {
+    step.chunks().is_changing(id.chunk) || step.chunks().pieces().making.has_changed(id)
+}
+
 enum Stage {
     /// Reading the copy that this disk holds already. If it is intact, it is confirmed with this digest.
     Verifying(ChecksumsDigest),
@@ -322,6 +328,9 @@ impl MakePieceOp {
             }
             (&Stage::Gathering(deadline_us), Some(gather)) => match gather.handle(step, event) {
                 Some(Ok(gathered)) => self.take(step, gathered),
+                Some(Err(GatherFault::Short)) if is_survey_outdated(step, self.wanted.id) => {
+                    self.finish(step, MakeOutcome::Refused(Refusal::Overloaded))
+                }
                 Some(Err(GatherFault::Short)) => {
                     step.chunks_mut().pieces_mut().note_beyond_repair(self.wanted.id);
                     self.finish(step, MakeOutcome::Short)
@@ -493,7 +502,7 @@ impl Operation<ReplicaLayer> for MakePieceOp {
     }
 
     /// Gives up the piece: it may not belong here in the new layout, and must not be confirmed under the old one.
-    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
-        Some(self.finish(step, MakeOutcome::Refused(Refusal::Overloaded)))
+    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        self.finish(step, MakeOutcome::Refused(Refusal::Overloaded))
     }
 }

@@ -211,10 +211,10 @@ where
         self.ask_next(step)
     }
 
-    fn layout_changed(&mut self, step: &mut L::Step<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut L::Step<'_>) -> Progress {
         let step = step.replica_mut();
         self.may_have_moved = true;
-        Some(self.next_wake(step))
+        self.next_wake(step)
     }
 
     fn peer_down(&mut self, step: &mut L::Step<'_>, node: NodeId) -> Progress {

@@ -314,13 +314,13 @@ impl Operation<ReplicaLayer> for StraysOp {
 
     /// Abandons the pass over the strays without updating their count. The next pass begins at once, and skips nothing,
     /// because this one may have left a partition asleep whose homes it has not heard.
-    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         if step.is_planted(Planted::ConfirmationsKept) {
-            return None;
+            return Progress::Unchanged;
         }
         let list = &mut step.chunks_mut().pieces_mut().strays;
         list.is_passing = false;
         list.wake_all();
-        Some(Progress::Done)
+        Progress::Done
     }
 }

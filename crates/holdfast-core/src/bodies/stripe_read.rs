@@ -119,8 +119,8 @@ impl Operation<ReplicaLayer> for ReadStripeOp {
         self.advance(step, OperationEvent::PeerDown(node))
     }
 
-    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
-        Some(self.advance(step, OperationEvent::LayoutChanged))
+    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        self.advance(step, OperationEvent::LayoutChanged)
     }
 
     fn coded(&mut self, step: &mut ReplicaStep<'_>, result: CodingResult) -> Progress {

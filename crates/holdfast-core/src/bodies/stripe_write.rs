@@ -428,7 +428,7 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
 
     /// Restarts an unacknowledged write, because all fragments of a quorum must be counted under one layout. After the
     /// acknowledgement, the handover moves the fragments.
-    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         let left_ms = self.left_ms(step);
         if !self.answered
             && let Some(write) = Self::spawn_if_coded(step, self.origin, left_ms, self.write.clone())
@@ -436,7 +436,7 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
             let copies = WriteChunkOp::new(step, self.origin, left_ms, write);
             step.io_mut().spawned.push(Box::new(copies));
         }
-        Some(Progress::Done)
+        Progress::Done
     }
 }
 

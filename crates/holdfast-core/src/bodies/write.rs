@@ -511,14 +511,14 @@ where
         self.next_wake(step)
     }
 
-    fn layout_changed(&mut self, step: &mut L::Step<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut L::Step<'_>) -> Progress {
         let step = step.replica_mut();
         if self.answered && code_of(step, &self.header, &self.settings).is_some() {
-            return Some(Progress::Done);
+            return Progress::Done;
         }
         (self.id, self.stand_ins, self.owed) = (step.new_op(), StandIns::default(), WriteSeq(0));
         (self.tally, self.uncovered) = quorum_of(step, self.header.partition, &self.settings);
-        Some(self.ask_homes(step))
+        self.ask_homes(step)
     }
 
     fn peer_down(&mut self, step: &mut L::Step<'_>, node: NodeId) -> Progress {

@@ -16,24 +16,23 @@ use crate::bodies::placement::possible_holders;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
+use crate::replica::poll::{Next, Poll, PollOp, Urgency};
 use crate::replica::step::Step;
 use crate::types::bucket::BucketSettings;
+use crate::types::disk_class::DiskClass;
 use crate::types::ids::{Dot, NodeId, RequestId};
 use crate::types::place::Place;
 use crate::types::record::{Record, Sibling};
 use crate::wire::message::{Message, OpId, ReadResult, Refusal};
-use crate::wire::operation::{Operation, Progress, RESEND_MS};
+use crate::wire::operation::RESEND_MS;
 use crate::wire::request::{Answer, Get, GetOutcome, PAST_DAMAGE, ReadFault, ReadGap};
 
-pub(crate) struct AuditGetOp {
-    id: OpId,
-    origin: Origin,
+pub(crate) struct AuditGet {
     place: Place,
     settings: BucketSettings,
-    waiting: BTreeSet<NodeId>,
     found: Findings,
-    /// When the read gives up on silent members, in monotonic microseconds.
-    deadline_us: u64,
+    /// Whether the last reply was the first in which its sender called its copy damaged.
+    is_damage_new: bool,
 }
 
 /// What the members have of the version.
@@ -80,33 +79,70 @@ impl Findings {
     }
 }
 
-impl AuditGetOp {
-    pub(crate) fn new(step: &mut CoordinatorStep<'_>, origin: Origin, deadline_ms: u32, get: &Get) -> Self {
+impl AuditGet {
+    pub(crate) fn spawn(step: &mut CoordinatorStep<'_>, origin: Origin, deadline_ms: u32, get: &Get) {
         let place = step.buckets().place(&get.settings, &get.key);
-        Self {
-            id: step.new_op(),
-            origin,
+        let audit = Self {
             place: place.of_version(get.version.unwrap_or_default()),
             settings: get.settings,
-            waiting: BTreeSet::new(),
             found: Findings::default(),
-            deadline_us: step.now().after_ms(u64::from(deadline_ms / 2)),
-        }
+            is_damage_new: false,
+        };
+        let timeout_ms = u64::from(deadline_ms / 2);
+        let urgency = Urgency {
+            class: DiskClass::Client,
+            resend_ms: RESEND_MS,
+            timeout_ms,
+            deadline_us: step.now().after_ms(timeout_ms),
+        };
+        let answer = move |step: &mut CoordinatorStep<'_>, answer: Answer| origin.answer(step, answer);
+        let op = PollOp::<CoordinatorLayer, _>::new(step.new_op(), audit, urgency, Box::new(answer));
+        step.spawned.push(Box::new(op));
+    }
+}
+
+impl Poll<CoordinatorLayer> for AuditGet {
+    type Outcome = Answer;
+
+    fn begin(&mut self, step: &CoordinatorStep<'_>) -> Next<Answer> {
+        self.found = Findings::default();
+        self.found.unheard.extend(possible_holders(step.layout()));
+        Next::Ask(self.found.unheard.iter().copied().collect())
     }
 
-    fn ask(&self, step: &mut CoordinatorStep<'_>, member: NodeId) {
+    fn ask(&self, step: &mut CoordinatorStep<'_>, member: NodeId, op: OpId) {
         let request = if self.found.damaged.contains(&member) {
             PAST_DAMAGE
         } else {
             RequestId::default()
         };
-        step.ask_for_copy(member, self.id, self.place.clone(), request);
+        step.ask_for_copy(member, op, self.place.clone(), request);
     }
 
-    fn advance(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        if !self.waiting.is_empty() {
-            return Progress::Until(step.now().after_ms(RESEND_MS).min(self.deadline_us));
+    fn take_reply(&mut self, from: NodeId, reply: Message) -> bool {
+        self.is_damage_new = false;
+        let Message::ReadReply { result, .. } = reply else {
+            return false;
+        };
+        match result {
+            Ok(ReadResult::Copy(copy)) => self.found.add(from, &copy.record, copy.bodies),
+            Ok(ReadResult::Recalled(recalled)) => self.found.add(from, &recalled.record, Vec::new()),
+            Ok(ReadResult::Absent) => self.found.add(from, &Record::new(), Vec::new()),
+            // A repeated refusal may answer a repeated request, so the member stays awaited.
+            Err(refusal @ (Refusal::Damaged | Refusal::Overloaded)) => {
+                self.is_damage_new = refusal == Refusal::Damaged && self.found.damaged.insert(from);
+                return false;
+            }
+            Ok(ReadResult::Same | ReadResult::Versions(_)) | Err(_) => {}
         }
+        true
+    }
+
+    fn has_new_request(&self) -> bool {
+        self.is_damage_new
+    }
+
+    fn conclude(&mut self, step: &CoordinatorStep<'_>) -> Next<Answer> {
         let found = core::mem::take(&mut self.found);
         let answer = if let Some(fault) = found.fault() {
             Answer::ReadFailed(fault)
@@ -128,61 +164,6 @@ impl AuditGetOp {
             };
             Answer::WholeGot(Box::new(got), gap)
         };
-        self.origin.answer(step, answer);
-        Progress::Done
-    }
-}
-
-impl Operation<CoordinatorLayer> for AuditGetOp {
-    fn id(&self) -> OpId {
-        self.id
-    }
-
-    fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.found.unheard = possible_holders(step.layout()).collect();
-        self.waiting.clone_from(&self.found.unheard);
-        self.waiting.retain(|member| step.is_up(*member));
-        self.timer(step)
-    }
-
-    fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
-        if let Message::ReadReply { result, .. } = message
-            && self.waiting.remove(&from)
-        {
-            match result {
-                Ok(ReadResult::Copy(copy)) => self.found.add(from, &copy.record, copy.bodies),
-                Ok(ReadResult::Recalled(recalled)) => self.found.add(from, &recalled.record, Vec::new()),
-                Ok(ReadResult::Absent) => self.found.add(from, &Record::new(), Vec::new()),
-                // A repeated refusal may answer a repeated request, so the member stays awaited.
-                Err(refusal @ (Refusal::Damaged | Refusal::Overloaded)) => {
-                    self.waiting.insert(from);
-                    if refusal == Refusal::Damaged && self.found.damaged.insert(from) {
-                        self.ask(step, from);
-                    }
-                }
-                Ok(ReadResult::Same | ReadResult::Versions(_)) | Err(_) => {}
-            }
-        }
-        self.advance(step)
-    }
-
-    fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        if step.now().mono_us >= self.deadline_us {
-            self.waiting.clear();
-        }
-        for member in &self.waiting {
-            self.ask(step, *member);
-        }
-        self.advance(step)
-    }
-
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
-        (self.id, self.found) = (step.new_op(), Findings::default());
-        Some(self.start(step))
-    }
-
-    fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {
-        self.waiting.remove(&node);
-        self.advance(step)
+        Next::Answer(answer)
     }
 }

@@ -160,8 +160,8 @@ impl Operation<CoordinatorLayer> for CountOp {
         }
     }
 
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
-        Some(self.ask(step))
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.ask(step)
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

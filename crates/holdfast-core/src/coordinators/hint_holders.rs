@@ -1,8 +1,8 @@
-//! Finds the nodes that a read queries in addition to R homes: those with hints for the partition (rule Q3).
+//! Finds the holders of hints that a read asks before the homes, and decides how long it waits for them (rule Q3).
 //!
 //! Hints contain acknowledged writes that the homes may not have yet. Their holders do not count among the R, and the
 //! read's result names those that stayed silent. Gossip reports hints late, so after a home's return a read also asks
-//! the other homes and the likely stand-ins. Usually there is nobody to ask.
+//! the likely stand-ins. Usually there is nobody to ask.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -31,33 +31,35 @@ pub(crate) fn holders_of(step: &CoordinatorStep<'_>, partition: Partition, n: Co
     beyond.filter(|node| told.contains(node)).collect()
 }
 
-/// The members that are up and may have a write that R homes have missed: all homes, and the likely stand-ins if a home
-/// has just returned. The list is empty unless there are hints, or a home has just returned.
-pub(crate) fn likely_holders(
-    step: &CoordinatorStep<'_>,
-    settings: &BucketSettings,
-    partition: Partition,
-) -> Vec<NodeId> {
-    let (layout, n, members) = (step.layout(), settings.copies(), step.membership());
-    let has_stand_ins = settings.sloppy && layout.members().len() > layout.homes_count(n);
+/// Whether R homes may all have missed an acknowledged write, because there are hints or a home has just returned.
+pub(crate) fn is_in_doubt(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> bool {
+    let has_stand_ins = settings.sloppy && step.layout().members().len() > step.layout().homes_count(settings.copies());
     let do_quorums_overlap = settings.r.saturating_add(settings.w) > settings.n;
     if !has_stand_ins || !do_quorums_overlap || step.is_planted(Planted::ReturnedHomesSuffice) {
-        return Vec::new();
+        return false;
     }
-    let has_returned = (layout.homes(partition, n)).any(|home| members.has_just_returned(step.now(), home));
-    let has_hints = step.hints().index().are_of(partition) || members.gossip.hint_holders(partition).next().is_some();
-    if !has_returned && !has_hints {
-        return Vec::new();
-    }
-    let mut holders = Vec::from_iter(layout.homes(partition, n));
-    if has_returned {
-        holders.extend(likely_stand_ins(step, settings, partition));
-    }
-    holders.retain(|node| is_answering(step, *node));
-    holders
+    step.hints().index().are_of(partition)
+        || step.membership().gossip.hint_holders(partition).next().is_some()
+        || has_returned_home(step, settings, partition)
 }
 
-fn is_answering(step: &CoordinatorStep<'_>, node: NodeId) -> bool {
+fn has_returned_home(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> bool {
+    let mut homes = step.layout().homes(partition, settings.copies());
+    homes.any(|home| step.membership().has_just_returned(step.now(), home))
+}
+
+/// The likely stand-ins that a read asks, because a home has just returned and gossip may not have reported their hints.
+fn guessed_holders(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> Vec<NodeId> {
+    if !is_in_doubt(step, settings, partition) || !has_returned_home(step, settings, partition) {
+        return Vec::new();
+    }
+    let mut guessed = likely_stand_ins(step, settings, partition);
+    guessed.retain(|node| is_answering(step, *node));
+    guessed
+}
+
+/// Whether a member is up, and has not been unresponsive for as long as a read would wait for it.
+pub(crate) fn is_answering(step: &CoordinatorStep<'_>, node: NodeId) -> bool {
     step.is_up(node) && !step.membership().is_long_silent(step.now(), node)
 }
 
@@ -105,13 +107,24 @@ fn up_to_steady(step: &CoordinatorStep<'_>, candidates: impl Iterator<Item = Nod
     chosen
 }
 
-/// When a read stops waiting for hint holders that it queried at `asked_us`. It spends at most half its time on them.
-pub(crate) fn holders_deadline_us(asked_us: u64, deadline_us: u64) -> u64 {
+/// Whether a read goes on waiting for members outside its quorum, which it asked at `asked_us`. It spends at most half
+/// of its remaining time on them, unless they are silent because this node is still storing their layout (rule L4).
+pub(crate) fn is_worth_waiting(
+    step: &CoordinatorStep<'_>,
+    awaited: &[NodeId],
+    asked_us: u64,
+    deadline_us: u64,
+) -> bool {
+    awaited.iter().any(|node| is_answering(step, *node))
+        && (step.now().mono_us < patience_ends_us(asked_us, deadline_us) || step.layouts().is_behind())
+}
+
+pub(crate) fn patience_ends_us(asked_us: u64, deadline_us: u64) -> u64 {
     asked_us + READ_PATIENCE_US.min(deadline_us.saturating_sub(asked_us) / 2)
 }
 
-/// Counts the known or likely holders of a partition's hints that are down, or may have lost their hints with their rows.
-/// Each of them may have had one of a write's W copies, so a read must wait for the remaining holders (rule Q3).
+/// Counts the known or likely holders of a partition's hints that do not answer, or may have lost their hints with their
+/// rows. Each of them may have had one of a write's W copies, so a read must wait for all homes (rule Q3).
 pub(crate) fn absent_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> usize {
     if !settings.sloppy {
         return 0;
@@ -119,83 +132,98 @@ pub(crate) fn absent_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSett
     let mut stand_ins = BTreeSet::from_iter(likely_stand_ins(step, settings, partition));
     stand_ins.extend(holders_of(step, partition, settings.copies()));
     let is_unsound = |node| (step.membership().gossip.facts_of(node)).is_some_and(|facts| facts.trust != Trust::Sound);
-    let is_absent = |node: &NodeId| !step.is_up(*node) || is_unsound(*node);
+    let is_absent = |node: &NodeId| !is_answering(step, *node) || is_unsound(*node);
     stand_ins.into_iter().filter(is_absent).count()
 }
 
-/// Tracks which hint holders one read has queried, and which of them have answered.
+/// The holders of hints that one read asks in its first stage, and which of them have answered.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HintHolders {
-    /// The hint holders whose replies are pending.
-    asked: Vec<NodeId>,
-    /// The hint holders that are down or have refused the read.
-    unheard: Vec<NodeId>,
+    /// The members that are known to hold hints, including this node and those that are down.
+    known: Vec<NodeId>,
+    /// The known holders that the read has not waited for, because they were down or long silent.
+    absent: Vec<NodeId>,
+    /// Whether the read asks the likely stand-ins as well.
+    has_guessed: bool,
+    pending: Vec<NodeId>,
     heard: Vec<NodeId>,
-    /// The likely stand-ins that are queried although gossip knows of no hints on them.
-    guessed: Vec<NodeId>,
+    asked_count: usize,
 }
 
 impl HintHolders {
-    /// Finds the hint holders of a partition. The caller must query those that [`Self::asked`] returns.
-    pub(crate) fn of(step: &CoordinatorStep<'_>, partition: Partition, n: Copies) -> Self {
-        let mut holders = Self::default();
-        for node in holders_of(step, partition, n) {
-            if step.is_up(node) {
-                holders.asked.push(node);
-            } else {
-                holders.unheard.push(node);
-            }
-        }
-        holders
+    /// The holders that gossip names, and the likely ones. The caller must ask those that are [`Self::pending`].
+    pub(crate) fn of(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> Self {
+        let known = holders_of(step, partition, settings.copies());
+        let guessed = guessed_holders(step, settings, partition);
+        Self::new(step, settings, partition, known, &guessed)
     }
 
-    /// Tracks exactly the given hint holders, which the caller must query.
-    pub(crate) fn asking(asked: Vec<NodeId>) -> Self {
+    /// Adds this node to the `known` holders if it has hints. It knows that without gossip, so it is never guessed.
+    pub(crate) fn new(
+        step: &CoordinatorStep<'_>,
+        settings: &BucketSettings,
+        partition: Partition,
+        mut known: Vec<NodeId>,
+        guessed: &[NodeId],
+    ) -> Self {
+        let me = step.me();
+        let has_hints = step.hints().index().are_of(partition) && !step.is_planted(Planted::OwnHintUnread);
+        if has_hints && !step.layout().is_home(me, partition, settings.copies()) && !known.contains(&me) {
+            known.push(me);
+        }
+        let mut pending = Vec::from_iter(known.iter().copied().filter(|node| step.is_up(*node)));
+        pending.extend(guessed.iter().filter(|node| **node != me && !known.contains(node)));
         Self {
-            asked,
-            ..Self::default()
+            absent: Vec::from_iter(known.iter().copied().filter(|node| !is_answering(step, *node))),
+            known,
+            has_guessed: !guessed.is_empty(),
+            asked_count: pending.len(),
+            pending,
+            heard: Vec::new(),
         }
     }
 
-    /// Adds a node that may hold hints which gossip has not reported yet.
-    pub(crate) fn guess(&mut self, node: NodeId) {
-        if !self.asked.contains(&node) {
-            self.asked.push(node);
-            self.guessed.push(node);
-        }
+    pub(crate) fn pending(&self) -> &[NodeId] {
+        &self.pending
     }
 
     pub(crate) fn heard(&self) -> &[NodeId] {
         &self.heard
     }
 
-    /// How many hint holders are up, but have refused this read.
-    pub(crate) fn refused_count(&self, step: &CoordinatorStep<'_>) -> usize {
-        self.unheard.iter().filter(|node| step.is_up(**node)).count()
+    /// The known holders of hints that have not answered this read in time.
+    pub(crate) fn unheard(&self) -> Vec<NodeId> {
+        Vec::from_iter(self.known.iter().copied().filter(|node| !self.heard.contains(node)))
     }
 
-    /// The hint holders whose replies are pending.
-    pub(crate) fn asked(&self) -> &[NodeId] {
-        &self.asked
+    /// How many of the members that the read has asked have refused, or have not answered in time.
+    pub(crate) const fn silent_count(&self) -> usize {
+        self.asked_count - self.heard.len()
     }
 
     /// Records that a hint holder has answered the read, or will not answer it.
     pub(crate) fn note_reply(&mut self, node: NodeId, has_answered: bool) {
-        let before = self.asked.len();
-        self.asked.retain(|asked| *asked != node);
-        if self.asked.len() < before {
-            let list = if has_answered {
-                &mut self.heard
-            } else {
-                &mut self.unheard
-            };
-            list.push(node);
+        if has_answered && self.pending.contains(&node) {
+            self.heard.push(node);
         }
+        self.pending.retain(|pending| *pending != node);
     }
 
-    /// The known holders of hints that have not answered this read.
-    pub(crate) fn unheard(&self) -> Vec<NodeId> {
-        let silent = self.unheard.iter().chain(&self.asked).copied();
-        silent.filter(|node| !self.guessed.contains(node)).collect()
+    /// Ends the first stage. The holders that have become long silent during it count as absent.
+    pub(crate) fn give_up(&mut self, step: &CoordinatorStep<'_>) {
+        let is_absent = |node: &&NodeId| self.known.contains(node) && !is_answering(step, **node);
+        self.absent.extend(self.pending.iter().filter(is_absent));
+    }
+
+    /// Whether a member has returned since the read chose its holders: an absent holder, or a home. The reply of that
+    /// home may count although it has missed a write, so the likely stand-ins must be asked as well.
+    pub(crate) fn are_outdated(
+        &self,
+        step: &CoordinatorStep<'_>,
+        settings: &BucketSettings,
+        partition: Partition,
+    ) -> bool {
+        (self.absent.iter()).any(|node| !self.heard.contains(node) && is_answering(step, *node))
+            || !self.has_guessed && !guessed_holders(step, settings, partition).is_empty()
     }
 }

@@ -43,8 +43,10 @@ pub(super) struct MissedHomes {
 }
 
 impl MissedHomes {
-    /// Restarts the expired timeout for slow homes, because a new layout has voided their confirmations.
-    pub(super) fn renew_patience(&mut self, step: &CoordinatorStep<'_>) {
+    /// Restarts the expired timeout for slow homes, because a new layout has voided their confirmations. Missed homes get
+    /// their hints again, because the old layout may have had no stand-in for them.
+    pub(super) fn layout_changed(&mut self, step: &CoordinatorStep<'_>) {
+        self.hinted.clear();
         self.overdue_us.take_if(|at_us| *at_us <= step.now().mono_us);
     }
 
@@ -224,10 +226,10 @@ impl Operation<CoordinatorLayer> for LeaveHintsOp {
     }
 
     /// Stores the hints anew after a layout change, which copies the record only to new homes (rule L5).
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let missed = Vec::from_iter(self.tally.with(Vote::Down));
         Self::spawn(step, &self.place, &self.copy, self.n, &missed, self.content_ms);
-        Some(Progress::Done)
+        Progress::Done
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

@@ -10,7 +10,7 @@ use crate::bodies::stripe_read::ReadStripeOp;
 use crate::bodies::stripe_write::WriteStripeOp;
 use crate::bodies::write::WriteChunkOp;
 use crate::coordinators::CoordinatorStep;
-use crate::coordinators::audit_get::AuditGetOp;
+use crate::coordinators::audit_get::AuditGet;
 use crate::coordinators::count::CountOp;
 use crate::coordinators::forward::ForwardOp;
 use crate::coordinators::get::GetOp;
@@ -72,10 +72,7 @@ impl CoordinatorStep<'_> {
         match request.what {
             Request::Put(_) => self.route_put(origin, request),
             Request::Get(_) | Request::List(_) => self.read_after_rounds(origin, request),
-            Request::WholeGet(get) if request.request == AUDIT_READ => {
-                let op = AuditGetOp::new(self, origin, deadline_ms, &get);
-                self.spawned.push(Box::new(op));
-            }
+            Request::WholeGet(get) if request.request == AUDIT_READ => AuditGet::spawn(self, origin, deadline_ms, &get),
             Request::WholeGet(get) => {
                 let op = WholeGetOp::new(self, origin, deadline_ms, &get, request.request == SALVAGE_READ);
                 self.spawned.push(Box::new(op));
@@ -105,7 +102,7 @@ impl CoordinatorStep<'_> {
             Request::Upload(ref upload) if matches!(upload.step, UploadStep::Complete { .. }) => {
                 let (settings, key) = (upload.settings, upload.key.clone());
                 if let Some(request) = self.forward_if_needed(origin, request, &settings, &key) {
-                    self.begin_upload(origin, request);
+                    self.route_upload(origin, request);
                 }
             }
             Request::Upload(ref upload) if matches!(origin, Origin::Client(_)) => {
@@ -119,7 +116,7 @@ impl CoordinatorStep<'_> {
                     let homes = self.layout().homes(place.partition, settings.copies()).collect();
                     self.forward_to_homes(origin, request, homes);
                 } else {
-                    self.begin_upload(origin, request);
+                    self.route_upload(origin, request);
                 }
             }
             Request::Upload(_) => self.begin_upload(origin, request),
@@ -184,7 +181,21 @@ impl CoordinatorStep<'_> {
         }
     }
 
-    fn begin_upload(&mut self, origin: Origin, request: ClientRequest) {
+    /// Begins a step of an upload that this node may coordinate. One that ends in a round goes to a better proposer now,
+    /// because it cannot be forwarded once it has read the upload, and two proposers would outbid each other (rule C1).
+    fn route_upload(&mut self, origin: Origin, request: ClientRequest) {
+        let Request::Upload(upload) = &request.what else { return };
+        let place = self.buckets().place(&upload.settings, &upload.key);
+        let may_yield = upload.needs_round() && matches!(origin, Origin::Client(_));
+        if !may_yield || self.better_proposers(&place, upload.settings.n).is_empty() {
+            return self.begin_upload(origin, request);
+        }
+        let homes = Vec::from_iter(self.layout().homes(place.partition, upload.settings.copies()));
+        let op = ForwardOp::new(self, origin, request, self.io().content_ms, homes);
+        self.spawned.push(Box::new(op.or_here()));
+    }
+
+    pub(super) fn begin_upload(&mut self, origin: Origin, request: ClientRequest) {
         let Request::Upload(upload) = request.what else { return };
         if let UploadStep::List {
             prefix,

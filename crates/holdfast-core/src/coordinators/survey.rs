@@ -46,10 +46,9 @@ impl HintSurvey {
         self.answers.get(&node)
     }
 
-    /// The highest tick that any former home has reported for the get's key.
-    pub(super) fn former_tick(&self) -> Tick {
-        let ticks = self.answers.values().map(|testimony| testimony.former_tick);
-        ticks.max().unwrap_or_default()
+    /// Whether a member may keep rows of the get's key as a former home (rule L5).
+    pub(super) fn has_former_home(&self) -> bool {
+        (self.answers.values()).any(|testimony| testimony.former_tick != Tick::default())
     }
 
     fn has_answered(&self, node: NodeId) -> bool {
@@ -227,8 +226,8 @@ impl Operation<CoordinatorLayer> for HintSurveyOp {
         self.ask(step)
     }
 
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
-        Some(self.ask(step))
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.ask(step)
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

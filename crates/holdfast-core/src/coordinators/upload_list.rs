@@ -262,9 +262,9 @@ impl Operation<CoordinatorLayer> for UploadListOp {
         Progress::Until(step.now().after_ms(RESEND_MS).min(self.deadline_us))
     }
 
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         (self.id, self.shards) = (step.new_op(), shards_of(step, &self.page));
-        Some(self.start(step))
+        self.start(step)
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

@@ -26,7 +26,7 @@ pub(crate) trait WholeReader: Send {
     fn take_answer(&mut self, step: &mut CoordinatorStep<'_>, answer: Answer);
 
     /// Called whenever the get asks slow members again.
-    fn keep_waiting(&self, _: &mut CoordinatorStep<'_>, _: OpId) {}
+    fn keep_waiting(&mut self, _: &mut CoordinatorStep<'_>, _: OpId) {}
 }
 
 impl WholeReader for Origin {
@@ -236,8 +236,8 @@ impl<Reader: WholeReader> Operation<CoordinatorLayer> for WholeGetOp<Reader> {
         self.ask(step)
     }
 
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
-        Some(self.begin(step))
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.begin(step)
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

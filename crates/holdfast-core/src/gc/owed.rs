@@ -51,7 +51,6 @@ pub(crate) struct OwedRemovalsOp {
     unremoved: VecDeque<ChunkRange>,
     /// Whether all members take part in this replay of missed chunk deletions, so that their rows can go afterwards.
     is_final: bool,
-    wake_us: u64,
 }
 
 impl OwedRemovalsOp {
@@ -88,7 +87,6 @@ impl OwedRemovalsOp {
             keys: Vec::new(),
             unremoved: VecDeque::new(),
             is_final,
-            wake_us: 0,
         };
         step.spawned.push(Box::new(op));
     }
@@ -127,10 +125,9 @@ impl OwedRemovalsOp {
         self.advance(step)
     }
 
-    /// Stores the next wake-up time, or ends the replay of the chunk deletions that absent members missed.
-    fn conclude(&mut self, step: &mut GcStep<'_>, outcome: Result<Progress, Blocked>) -> Progress {
+    /// Waits, or ends the replay of the chunk deletions that absent members missed.
+    fn conclude(step: &mut GcStep<'_>, outcome: Result<Progress, Blocked>) -> Progress {
         if let Ok(Progress::Until(wake_us)) = outcome {
-            self.wake_us = wake_us;
             return Progress::Until(wake_us);
         }
         (step.gc.owed.is_running, step.gc.owed.has_failed) = (false, outcome.is_err());
@@ -147,22 +144,18 @@ impl Operation<GcLayer> for OwedRemovalsOp {
         DiskClass::Background
     }
 
-    fn start(&mut self, step: &mut GcStep<'_>) -> Progress {
-        self.timer(step)
-    }
-
     fn reply(&mut self, step: &mut GcStep<'_>, from: NodeId, message: Message) -> Progress {
         let Message::GcReply { result, .. } = message else {
-            return Progress::Until(self.wake_us);
+            return Progress::Unchanged;
         };
         // A member whose disk is overloaded is asked again later, as if its reply had been lost.
         if result == Err(Refusal::Overloaded) || self.requests.take_answered(from).is_none() {
-            return Progress::Until(self.wake_us);
+            return Progress::Unchanged;
         }
         let outcome = result
             .map_err(|_| (from, GcBlocker::Failed))
             .and_then(|_| self.advance(step));
-        self.conclude(step, outcome)
+        Self::conclude(step, outcome)
     }
 
     fn timer(&mut self, step: &mut GcStep<'_>) -> Progress {
@@ -171,13 +164,13 @@ impl Operation<GcLayer> for OwedRemovalsOp {
         } else {
             self.read_page(step)
         };
-        self.conclude(step, outcome)
+        Self::conclude(step, outcome)
     }
 
     fn peer_down(&mut self, step: &mut GcStep<'_>, node: NodeId) -> Progress {
         if self.requests.awaits(node) {
-            return self.conclude(step, Err((node, GcBlocker::Away)));
+            return Self::conclude(step, Err((node, GcBlocker::Away)));
         }
-        Progress::Until(self.wake_us)
+        Progress::Unchanged
     }
 }

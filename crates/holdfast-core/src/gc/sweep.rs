@@ -109,7 +109,6 @@ pub(crate) struct SweepOp {
     /// The requests that ask the homes whether an object still references the possibly abandoned parts.
     requests: GcRequests,
     stage: Stage,
-    wake_us: u64,
 }
 
 impl SweepOp {
@@ -128,7 +127,6 @@ impl SweepOp {
             parts: BTreeMap::new(),
             requests: GcRequests::new(step, RESENDS_MAX),
             stage: Stage::Finding,
-            wake_us: 0,
         };
         op.plan(step);
         step.spawned.push(Box::new(op));
@@ -312,14 +310,6 @@ impl SweepOp {
         self.settle_batch(step, &noted);
         Progress::Until(step.now().mono_us)
     }
-
-    /// Stores the wake-up time of `progress`, so that an event that changes nothing can return the same time.
-    const fn keep(&mut self, progress: Progress) -> Progress {
-        if let Progress::Until(wake_us) = progress {
-            self.wake_us = wake_us;
-        }
-        progress
-    }
 }
 
 impl Operation<GcLayer> for SweepOp {
@@ -331,15 +321,11 @@ impl Operation<GcLayer> for SweepOp {
         true
     }
 
-    fn start(&mut self, step: &mut GcStep<'_>) -> Progress {
-        self.timer(step)
-    }
-
     fn reply(&mut self, step: &mut GcStep<'_>, from: NodeId, message: Message) -> Progress {
         if self.requests.take_answered(from).is_none() {
-            return Progress::Until(self.wake_us);
+            return Progress::Unchanged;
         }
-        let progress = match message {
+        match message {
             Message::GcReply {
                 result: Ok(GcReply::Named(named)),
                 ..
@@ -352,26 +338,23 @@ impl Operation<GcLayer> for SweepOp {
                 self.advance(step)
             }
             _ => self.skip_batch(step),
-        };
-        self.keep(progress)
+        }
     }
 
     fn timer(&mut self, step: &mut GcStep<'_>) -> Progress {
-        let progress = if self.requests.is_waiting() {
+        if self.requests.is_waiting() {
             self.requests.timer(step).unwrap_or_else(|_| self.skip_batch(step))
         } else if self.stage == Stage::Noting {
             self.note_unreferenced(step)
         } else {
             self.walk(step)
-        };
-        self.keep(progress)
+        }
     }
 
     fn peer_down(&mut self, step: &mut GcStep<'_>, node: NodeId) -> Progress {
         if !self.requests.awaits(node) {
-            return Progress::Until(self.wake_us);
+            return Progress::Unchanged;
         }
-        let progress = self.skip_batch(step);
-        self.keep(progress)
+        self.skip_batch(step)
     }
 }

@@ -12,7 +12,7 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::ids::NodeId;
 use crate::types::member::maintenance::MaintenanceMark;
 use crate::types::storage::{Batch, ReadError, Space, Storage};
-use crate::wire::format::datagram::{read_mark, write_mark};
+use crate::wire::format::field::Field;
 
 const MARKS_KEY: &[u8] = b"maintenance";
 
@@ -70,7 +70,7 @@ impl MaintenanceMarks {
         row.u8(MARKS_VERSION);
         row.count(self.known.len());
         for mark in self.known.values() {
-            write_mark(&mut row, mark);
+            mark.write(&mut row);
         }
         batch.put(Space::Meta, MARKS_KEY.to_vec(), row.into_vec());
     }
@@ -100,7 +100,9 @@ fn decode(row: &[u8]) -> Result<Vec<MaintenanceMark>, DecodeError> {
         return Err(DecodeError::UnknownVersion { what, version });
     }
     let count = reader.count(18)?;
-    let marks = (0..count).map(|_| read_mark(&mut reader)).collect::<Result<_, _>>()?;
+    let marks = (0..count)
+        .map(|_| MaintenanceMark::read(&mut reader))
+        .collect::<Result<_, _>>()?;
     reader.finish()?;
     Ok(marks)
 }

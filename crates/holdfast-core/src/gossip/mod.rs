@@ -47,6 +47,7 @@ use crate::gossip::maintenance::MaintenanceMarks;
 use crate::gossip::timers::GossipTimers;
 pub use crate::gossip::view::MemberView;
 use crate::types::announcement::Announcement;
+use crate::types::backoff::Backoff;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::{NodeId, Partition, Tick};
 use crate::types::member::facts::{Hinted, MemberFacts, NodeFacts, PieceFacts, Trust};
@@ -123,7 +124,7 @@ struct Peer {
     verdict_due_us: Option<u64>,
     /// When this node next announces itself to the member, while one of the two has lost track of the other.
     announce_due_us: Option<u64>,
-    announce_pause_us: u64,
+    announcements: Backoff,
     /// When this node last corrected the member's mistaken view of it, outside the regular probes.
     last_corrected_us: Option<u64>,
     /// The gossip generation in which the member announced a clean stop.
@@ -139,7 +140,7 @@ impl Peer {
             since_ms: 0,
             verdict_due_us: None,
             announce_due_us: None,
-            announce_pause_us: PERIOD_US,
+            announcements: timers::ANNOUNCEMENTS,
             last_corrected_us: None,
             stopped_in: None,
         }
@@ -390,7 +391,7 @@ impl Gossip {
             peer.since_ms = now.wall_ms;
             match is {
                 MemberState::Down | MemberState::Stopped => {
-                    peer.announce_pause_us = PERIOD_US;
+                    peer.announcements.reset();
                     peer.announce_due_us = Some(now.after_us(PERIOD_US));
                     self.verdict_changes.push((node, PeerVerdict::Down));
                     effects.push(Effect::Event(match is {

@@ -8,15 +8,16 @@ use foca::{Member, Timer};
 use crate::gossip::Peer;
 use crate::gossip::{Gossip, ISOLATED_AFTER_US, PERIOD_US, START_PATIENCE_US};
 use crate::layout::Layout;
+use crate::types::backoff::Backoff;
 use crate::types::ids::NodeId;
 use crate::types::member::identity::{Generation, GossipIdentity};
 use crate::types::member::state::MemberState;
 use crate::types::time::Now;
 use crate::wire::effect::Effect;
 
-/// The longest pause between two announcements to a member that is away. A member that returns announces itself, and a
-/// new connection is noticed at once, so this matters only for a network partition that heals silently.
-const ANNOUNCE_PAUSE_US_MAX: u64 = 16 * PERIOD_US;
+/// The pauses between announcements to a member that is away. A member that returns announces itself, and a new
+/// connection is noticed at once, so the longest pause matters only for a network partition that heals silently.
+pub(super) const ANNOUNCEMENTS: Backoff = Backoff::new(PERIOD_US / 1_000, 16 * PERIOD_US / 1_000);
 
 /// A timer that is this late shows that the process was frozen. Answers to its probes may then still be unread.
 const FROZEN_AFTER_US: u64 = PERIOD_US / 2;
@@ -158,7 +159,7 @@ impl Gossip {
         let isolated = self.is_isolated(now);
         let Some(peer) = self.peers.get_mut(&node) else { return };
         if isolated || peer.state() != MemberState::Up {
-            peer.announce_pause_us = PERIOD_US;
+            peer.announcements.reset();
             peer.announce_due_us = Some(now.after_us(PERIOD_US));
             self.announce(now, node, effects);
             self.reschedule();
@@ -183,7 +184,7 @@ impl Gossip {
             if peer.state() == MemberState::Suspect {
                 suspects.push(*node);
             } else if isolated && peer.announce_due_us.is_none() {
-                peer.announce_pause_us = PERIOD_US;
+                peer.announcements.reset();
                 peer.announce_due_us = Some(now.mono_us);
             }
         }
@@ -227,8 +228,8 @@ impl Gossip {
             peer.announce_due_us = None;
             return;
         }
-        peer.announce_due_us = Some(now.after_us(peer.announce_pause_us));
-        peer.announce_pause_us = (peer.announce_pause_us * 2).min(ANNOUNCE_PAUSE_US_MAX);
+        peer.announcements.fail(now);
+        peer.announce_due_us = Some(peer.announcements.due_us());
         self.announce(now, node, effects);
     }
 

@@ -345,7 +345,8 @@ impl Layout {
     /// Keeps the budget from rising with W until the chunks have moved, because older writes have fewer pieces. This
     /// settled layout records the increase of W as that many removed members.
     pub(crate) fn defer_raised_quorum(&mut self, joint: &Self, facts: &CodeFacts) {
-        let has_sent_all = joint.sends_chunks_first() && !joint.handles_pieces();
+        // Only the old members send chunks in a joint layout. One that began to leave earlier may still have some.
+        let has_sent_all = joint.sends_chunks_first() && !joint.handles_pieces() && !joint.is_moving_chunks();
         if has_sent_all {
             return;
         }

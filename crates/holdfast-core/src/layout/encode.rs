@@ -56,8 +56,9 @@ const ZONES_VERSION: u8 = 7;
 /// The format version that puts the witnesses before a layout of any other version. It needs format level 8.
 const WITNESS_VERSION: u8 = 8;
 
-/// The limit for log₂ of the number of partitions, because partition numbers have 16 bits.
-pub const PARTITION_BITS_MAX: u8 = 16;
+/// The limit for log₂ of the number of partitions, because a range of partitions ends with a number of 16 bits that
+/// lies beyond the last one. Every release has founded its clusters with 10.
+pub const PARTITION_BITS_MAX: u8 = 15;
 
 /// The most members of a layout. All of them are homes of the registry (rule B3), and homes are counted in a byte.
 pub const MEMBERS_MAX: usize = u8::MAX as usize;

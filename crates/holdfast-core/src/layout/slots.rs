@@ -86,16 +86,6 @@ impl Layout {
         slots
     }
 
-    /// How many slots of a code get another member when this layout settles. Each such slot moves one k-th of a
-    /// partition's bytes in that code.
-    #[must_use]
-    pub fn moving_slots_count(&self, code: Code) -> usize {
-        let Some(now) = self.stored_slots(code) else { return 0 };
-        let planned = self.planned_slots(code);
-        let pairs = now.homes.iter().zip(&planned.homes);
-        pairs.filter(|(now, then)| then.is_some() && now != then).count()
-    }
-
     /// How many slots of a code have no member now. The number is the same in every partition.
     #[must_use]
     pub fn empty_slots_count(&self, code: Code) -> usize {

@@ -53,7 +53,6 @@ pub(crate) struct ChooseOp {
     ballot: Ballot,
     votes: BTreeSet<NodeId>,
     prepared_us: u64,
-    wake_us: u64,
     begun_us: u64,
 }
 
@@ -94,7 +93,6 @@ impl ChooseOp {
             ballot: Ballot::default(),
             votes: BTreeSet::new(),
             prepared_us: 0,
-            wake_us: 0,
             begun_us: step.now().mono_us,
         };
         step.work.steering += 1;
@@ -129,8 +127,7 @@ impl ChooseOp {
     fn prepare(&mut self, step: &mut LayoutStep<'_>) -> Progress {
         let awaits_spare = step.now().mono_us < self.begun_us + STARTING_WAIT_US && self.adds_starting_spare(step);
         if awaits_spare || !self.takes_turn(step) {
-            self.wake_us = step.now().after_ms(POLL_MS);
-            return Progress::Until(self.wake_us);
+            return Progress::Until(step.now().after_ms(POLL_MS));
         }
         let seen = self.ballot.max(step.layouts().vote().promised);
         (self.ballot, self.prepared_us) = (step.coordinators_mut().ballot_above(seen), step.now().mono_us);
@@ -143,19 +140,19 @@ impl ChooseOp {
         self.send(step)
     }
 
-    fn send(&mut self, step: &mut LayoutStep<'_>) -> Progress {
-        self.wake_us = step.now().after_ms(RESEND_MS);
+    fn send(&self, step: &mut LayoutStep<'_>) -> Progress {
+        let waiting = Progress::Until(step.now().after_ms(RESEND_MS));
         let ask = match &self.phase {
             ChoicePhase::Preparing(_) => LayoutRequest::Prepare(self.ballot),
             ChoicePhase::Accepting(layout) => LayoutRequest::Accept(self.ballot, layout.clone()),
-            ChoicePhase::Paused | ChoicePhase::Chosen => return Progress::Until(self.wake_us),
+            ChoicePhase::Paused | ChoicePhase::Chosen => return waiting,
         };
         for voter in step.layout().voters() {
             if step.is_up(voter) && !self.votes.contains(&voter) {
                 ask_about_layout(step.replica_mut(), voter, self.id, ask.clone());
             }
         }
-        Progress::Until(self.wake_us)
+        waiting
     }
 
     /// Sends the chosen layout to all members. Those that miss it notice from the layout version in a later message.
@@ -208,13 +205,12 @@ impl Operation<LayoutLayer> for ChooseOp {
             ..
         } = message
         else {
-            return Progress::Until(self.wake_us);
+            return Progress::Unchanged;
         };
         if vote.promised > self.ballot || self.have_votes_expired(step) {
             let pause_us = SeededRandom::new(step.config().gossip_seed ^ self.id.0).below(BACKOFF_US_MAX);
             (self.id, self.ballot, self.phase) = (step.new_op(), vote.promised, ChoicePhase::Paused);
-            self.wake_us = step.now().after_us(pause_us.into());
-            return Progress::Until(self.wake_us);
+            return Progress::Until(step.now().after_us(pause_us.into()));
         }
         self.votes.insert(from);
         if let ChoicePhase::Preparing(highest) = &mut self.phase {
@@ -226,7 +222,7 @@ impl Operation<LayoutLayer> for ChooseOp {
                 .max_by_key(|(ballot, _)| *ballot);
         }
         if !step.layout().has_voter_majority(|voter| self.votes.contains(voter)) {
-            return Progress::Until(self.wake_us);
+            return Progress::Unchanged;
         }
         invariant!(
             step,
@@ -242,7 +238,7 @@ impl Operation<LayoutLayer> for ChooseOp {
                 self.enter(step, ChoicePhase::Accepting(layout))
             }
             ChoicePhase::Accepting(layout) => self.publish(step, &layout.clone()),
-            ChoicePhase::Paused | ChoicePhase::Chosen => Progress::Until(self.wake_us),
+            ChoicePhase::Paused | ChoicePhase::Chosen => Progress::Unchanged,
         }
     }
 
@@ -261,11 +257,7 @@ impl Operation<LayoutLayer> for ChooseOp {
         }
     }
 
-    fn peer_down(&mut self, _: &mut LayoutStep<'_>, _: NodeId) -> Progress {
-        Progress::Until(self.wake_us)
-    }
-
-    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Progress {
         let layout = step.layout();
         let result = match &*self.own {
             own if own == layout => Ok(layout.stamp()),
@@ -278,6 +270,6 @@ impl Operation<LayoutLayer> for ChooseOp {
                 Err(LayoutRefusal::Outdated)
             }
         };
-        Some(self.finish(step, result))
+        self.finish(step, result)
     }
 }

@@ -15,19 +15,18 @@ use crate::layout::duty::{DiskDuty, DutyObstacle};
 use crate::layout::{Cover, Layout, LayoutChange, LayoutEdit, LayoutRefusal, Member, MemberRole};
 use crate::layout_change::{AutopilotObstacle, CHECK_MS, ChooseOp, LayoutStep};
 use crate::replica::step::Step;
+use crate::types::backoff::Backoff;
 use crate::types::ids::NodeId;
 use crate::types::member::state::MemberState;
 use crate::wire::effect::{Effect, Notice};
 
-/// The longest backoff before a launcher's request is planned again, in milliseconds. Planning is costly, and a refusal
-/// may last for days.
-const PAUSE_MS_MAX: u64 = 8_000;
+/// The pauses before a launcher's request is planned again. Planning is costly, and a refusal may last for days.
+const PLANS: Backoff = Backoff::new(CHECK_MS / 2, 8_000);
 
 #[derive(Default)]
 pub(super) struct DutyProgress {
-    /// When the requested layout change may be planned again, in monotonic microseconds.
-    plan_us: u64,
-    pause_ms: u64,
+    /// When the requested layout change may be planned again. `None` before its first plan.
+    plans: Option<Backoff>,
     has_proposed: bool,
     /// Whether the members are voting on the layout change that the machine's launcher has requested.
     is_voting: bool,
@@ -107,11 +106,11 @@ impl LayoutStep<'_> {
     }
 
     fn propose_if_due(&mut self, change: &LayoutChange, progress: &mut DutyProgress) -> Result<(), DutyObstacle> {
-        if self.work.steering > 0 || self.now().mono_us < progress.plan_us {
+        let plans = progress.plans.get_or_insert(PLANS);
+        if self.work.steering > 0 || !plans.is_due(self.now()) {
             return Ok(());
         }
-        progress.pause_ms = (2 * progress.pause_ms).clamp(CHECK_MS / 2, PAUSE_MS_MAX);
-        progress.plan_us = self.now().after_ms(progress.pause_ms);
+        plans.fail(self.now());
         let next = self.plan(change).map_err(DutyObstacle::Refused)?;
         debug_assert!(
             next.era() == self.layout().era() && (!next.gives_up() || self.layout().gives_up()),

@@ -57,7 +57,6 @@ pub(super) struct FillOp {
     pages: u64,
     attempts: u32,
     begun_us: u64,
-    wake_us: u64,
 }
 
 impl FillOp {
@@ -90,7 +89,6 @@ impl FillOp {
             pages: 0,
             attempts: 0,
             begun_us: step.now().mono_us,
-            wake_us: 0,
         };
         step.begun.push(Box::new(op));
     }
@@ -295,13 +293,12 @@ impl Operation<LayoutLayer> for FillOp {
         })
     }
 
-    fn start(&mut self, step: &mut LayoutStep<'_>) -> Progress {
-        self.timer(step)
-    }
-
     fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        let waiting = Progress::Until(step.now().after_ms(RESEND_MS));
+        if step.was_in_transit(self.id, RESEND_MS) {
+            return waiting;
+        }
         self.attempts += 1;
-        self.wake_us = step.now().after_ms(RESEND_MS);
         let ask = match &self.stage {
             _ if self.attempts > ATTEMPTS_MAX => return self.stall(step),
             FillStage::Done => return self.finish(step, true),
@@ -330,11 +327,11 @@ impl Operation<LayoutLayer> for FillOp {
                     &RoundRequest::Copy(cursor.clone()),
                     About::default(),
                 );
-                return Progress::Until(self.wake_us);
+                return waiting;
             }
         };
         ask_about_layout(step.replica_mut(), self.source, self.id, ask);
-        Progress::Until(self.wake_us)
+        waiting
     }
 
     fn reply(&mut self, step: &mut LayoutStep<'_>, _: NodeId, message: Message) -> Progress {
@@ -348,8 +345,8 @@ impl Operation<LayoutLayer> for FillOp {
                 result: Err(Refusal::Damaged),
                 ..
             } if matches!(self.stage, FillStage::Digests(..)) => {
-                (self.attempts, self.wake_us) = (ATTEMPTS_MAX, step.now().after_ms(HIDDEN_PAUSE_MS));
-                None
+                self.attempts = ATTEMPTS_MAX;
+                return Progress::Until(step.now().after_ms(HIDDEN_PAUSE_MS));
             }
             Message::RoundReply {
                 result: Ok(RoundReply::Page(page)),
@@ -357,26 +354,27 @@ impl Operation<LayoutLayer> for FillOp {
             } if !step.disk().is_exhausted() => self.take_acceptor_page(step, *page).map(|stage| (stage, 0)),
             _ => None,
         };
-        if let Some((stage, bytes)) = next {
-            self.pages += u64::from(matches!(stage, FillStage::Digests(..) | FillStage::AcceptorStates(_)));
-            if self.pages > step.work.stalled_pages {
-                step.set_stalled(false);
-            }
-            (self.id, self.stage, self.attempts, self.wake_us) = (step.new_op(), stage, 0, step.throttle(bytes));
+        let Some((stage, bytes)) = next else {
+            return Progress::Unchanged;
+        };
+        self.pages += u64::from(matches!(stage, FillStage::Digests(..) | FillStage::AcceptorStates(_)));
+        if self.pages > step.work.stalled_pages {
+            step.set_stalled(false);
         }
-        Progress::Until(self.wake_us)
+        (self.id, self.stage, self.attempts) = (step.new_op(), stage, 0);
+        Progress::Until(step.throttle(bytes))
     }
 
     fn peer_down(&mut self, step: &mut LayoutStep<'_>, node: NodeId) -> Progress {
         if node == self.source {
             self.finish(step, false)
         } else {
-            Progress::Until(self.wake_us)
+            Progress::Unchanged
         }
     }
 
-    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Progress {
         step.work.stats.filling_from = None;
-        Some(Progress::Done)
+        Progress::Done
     }
 }

@@ -3,9 +3,9 @@
 //! 1. `plan.rs` checks the change, and `choose.rs` has the members choose a joint layout.
 //! 2. `fill.rs` copies rows and acceptor states to the new homes. Requests need both sets of homes meanwhile.
 //!    Where one home or two members stay, the first home then reads its copies (`own_copies.rs`).
-//! 3. `survey.rs` finds the new homes filled, and proposes the settled layout.
+//! 3. `progress_poll.rs` finds the new homes filled, and proposes the settled layout.
 //! 4. `handover/` moves the chunks. Former homes drop what all present homes have confirmed.
-//! 5. `survey.rs` finds the chunks moved, and proposes a layout that says so, without drained members.
+//! 5. `progress_poll.rs` finds the chunks moved, and proposes a layout that says so, without drained members.
 //!
 //! A conversion to another code repeats the last two steps for one range of partitions after another (rule E9).
 //!
@@ -16,11 +16,11 @@ mod autopilot;
 mod choose;
 mod duties;
 mod fill;
-mod half_survey;
+mod half_check;
 mod handover;
 mod own_copies;
 mod plan;
-mod survey;
+mod progress_poll;
 mod take_over;
 
 use alloc::boxed::Box;
@@ -43,7 +43,7 @@ use crate::wire::operation::{Layer, Operation};
 
 pub use autopilot::AutopilotObstacle;
 pub(crate) use choose::ChooseOp;
-pub(crate) use half_survey::HalfSurveyOp;
+pub(crate) use half_check::HalfCheckOp;
 pub(crate) use plan::plan;
 
 /// The interval for checking what a change of the layout needs next, in milliseconds.
@@ -85,7 +85,7 @@ pub(crate) struct LayoutWork {
     /// While filling is stalled, the most pages that a failed attempt has copied.
     stalled_pages: u64,
     is_handing_over: bool,
-    /// The number of running `SurveyOp`s and `ChooseOp`s.
+    /// The number of running `ProgressPoll`s and `ChooseOp`s.
     steering: usize,
     /// The layouts that the running `ChooseOp`s propose.
     pub(crate) proposals: Vec<Arc<Layout>>,
@@ -147,7 +147,7 @@ impl<'a> LayoutStep<'a> {
         self.work.check_us = 0;
     }
 
-    /// Starts the next work of a layout change, if a check is due: filling, handover, a survey or a vote.
+    /// Starts the next work of a layout change, if a check is due: filling, handover, a poll or a vote.
     pub(crate) fn check_layout_if_due(&mut self) {
         if self.now().mono_us < self.work.check_us {
             return;
@@ -177,7 +177,7 @@ impl<'a> LayoutStep<'a> {
             return ChooseOp::propose(self, next);
         }
         if self.layout().is_changing() || self.may_chunks_have_moved() {
-            survey::SurveyOp::spawn(self);
+            progress_poll::ProgressPoll::spawn(self);
         }
     }
 

@@ -15,12 +15,13 @@ use crate::replica::buckets::BucketHomes;
 use crate::replica::parts::Parts;
 use crate::replica::rows::moved::{HiddenRows, load_page};
 use crate::replica::step::Step;
+use crate::types::backoff::Backoff;
 use crate::types::ids::{BucketId, NodeId, Partition};
 use crate::types::place::{Place, bucket_of_row};
 use crate::types::storage::{ReadError, Space};
 use crate::wire::effect::{Effect, Notice};
 use crate::wire::load::{KeyRows, Load};
-use crate::wire::message::{Message, OpId};
+use crate::wire::message::OpId;
 use crate::wire::operation::{Operation, OperationEvent, Progress};
 use crate::wire::request::WantedBodies;
 
@@ -31,9 +32,8 @@ const SCANNED: [(Space, KeyRows); 2] = [
     (Space::Registers, KeyRows::ROUNDS),
 ];
 
-/// The first pause before a page with damage is read again, in milliseconds. It doubles up to 64 times that, because a
-/// repair may wait for a member that is down.
-const RETRY_MS: u64 = 50;
+/// The pauses before a page with damage is read again. They grow, because a repair may wait for a member that is down.
+const RETRIES: Backoff = Backoff::new(50, 3_200);
 
 /// Returns the filter of the scan, by partition and bucket. The keys of an unknown bucket cannot be repaired, and are
 /// left to the handover.
@@ -48,8 +48,7 @@ pub(super) struct ReadOwnCopiesOp {
     /// The keyspace being read, as an index into [`SCANNED`], and the first key of its next page.
     at: usize,
     from: Vec<u8>,
-    retries: u32,
-    wake_us: u64,
+    retries: Backoff,
 }
 
 impl ReadOwnCopiesOp {
@@ -63,8 +62,7 @@ impl ReadOwnCopiesOp {
             id: step.new_op(),
             at: 0,
             from: Vec::new(),
-            retries: 0,
-            wake_us: 0,
+            retries: RETRIES,
         };
         step.begun.push(Box::new(op));
     }
@@ -105,11 +103,6 @@ impl ReadOwnCopiesOp {
         step.anti_entropy_mut().prepares_to_put_rows_aside()
             || (step.acceptor().states_under_repair()).any(|place| is_wanted(place.partition, place.bucket))
     }
-
-    fn pause(&mut self, step: &LayoutStep<'_>, pause_ms: u64) -> Progress {
-        self.wake_us = step.now().after_ms(pause_ms);
-        Progress::Until(self.wake_us)
-    }
 }
 
 impl Operation<LayoutLayer> for ReadOwnCopiesOp {
@@ -135,7 +128,7 @@ impl Operation<LayoutLayer> for ReadOwnCopiesOp {
     }
 
     fn start(&mut self, step: &mut LayoutStep<'_>) -> Progress {
-        self.pause(step, 0)
+        Progress::Until(step.now().mono_us)
     }
 
     fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
@@ -143,7 +136,7 @@ impl Operation<LayoutLayer> for ReadOwnCopiesOp {
             let is_waiting = Self::awaits_repairs(step);
             step.set_stalled(is_waiting);
             if is_waiting {
-                return self.pause(step, CHECK_MS);
+                return Progress::Until(step.now().after_ms(CHECK_MS));
             }
             step.layouts_mut().note_own_copies_read();
             step.work.stats.filling_from = None;
@@ -152,26 +145,18 @@ impl Operation<LayoutLayer> for ReadOwnCopiesOp {
         let next = self.read_page(step, *space);
         step.set_stalled(next.is_none());
         let Some(next) = next else {
-            self.retries += 1;
-            return self.pause(step, RETRY_MS << (self.retries - 1).min(6));
+            self.retries.fail(step.now());
+            return Progress::Until(self.retries.due_us());
         };
         if let (0, Some((partition, _))) = (self.at, bucket_of_row(&next)) {
             step.work.stats.filling_from = Some((step.me(), partition.0));
         }
-        (self.at, self.from, self.retries) = (self.at + usize::from(next.is_empty()), next, 0);
-        self.pause(step, 1)
+        (self.at, self.from, self.retries) = (self.at + usize::from(next.is_empty()), next, RETRIES);
+        Progress::Until(step.now().after_ms(1))
     }
 
-    fn reply(&mut self, _: &mut LayoutStep<'_>, _: NodeId, _: Message) -> Progress {
-        Progress::Until(self.wake_us)
-    }
-
-    fn peer_down(&mut self, _: &mut LayoutStep<'_>, _: NodeId) -> Progress {
-        Progress::Until(self.wake_us)
-    }
-
-    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Progress {
         step.work.stats.filling_from = None;
-        Some(Progress::Done)
+        Progress::Done
     }
 }

@@ -1,6 +1,6 @@
 //! Tracks whether this node belongs to the surviving half of a single machine's disks, which serves reads (rule T5).
 //!
-//! `layout_change/half_survey.rs` polls the disks to find that out, and `coordinators/half.rs` acts on it.
+//! `layout_change/half_check.rs` polls the disks to find that out, and `coordinators/half.rs` acts on it.
 
 use alloc::vec::Vec;
 
@@ -18,7 +18,7 @@ pub(crate) struct HalfWatch {
     pub(crate) check_us: u64,
     /// Whether exactly half of the machine's disks were up at the last check.
     pub(crate) is_half_up: bool,
-    pub(crate) is_surveying: bool,
+    pub(crate) is_checking: bool,
 }
 
 impl HalfWatch {
@@ -33,7 +33,7 @@ impl HalfWatch {
 
     /// When to ask the surviving half of the disks again whether they may serve reads. `None` once they agree.
     pub(crate) fn next_us(&self) -> Option<u64> {
-        (self.is_half_up && self.agreed.is_none() && !self.is_surveying).then_some(self.check_us)
+        (self.is_half_up && self.agreed.is_none() && !self.is_checking).then_some(self.check_us)
     }
 }
 

@@ -85,7 +85,7 @@ impl Links {
         under_way.extend(report.transfers.into_iter().filter(|_| is_moving));
         let writing = under_way.iter().filter_map(|transfer| match transfer {
             Transfer::Record(op) | Transfer::Piece(op) => Some(*op),
-            Transfer::Reply(_) => None,
+            Transfer::Reply(_) | Transfer::Batch(_) => None,
         });
         let writing: BTreeSet<OpId> = writing.collect();
         writing.iter().for_each(|op| self.note_transit(node, *op, now_us));

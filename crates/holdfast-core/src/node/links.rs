@@ -20,7 +20,7 @@ impl NodeDispatch<'_> {
     pub(super) fn take_link_report(&mut self, node: NodeId, report: LinkReport) {
         let io = self.step.io_mut();
         for transfer in io.membership.links.take_report(node, report, io.now.mono_us) {
-            if let Transfer::Reply(op) = transfer {
+            if let Transfer::Reply(op) | Transfer::Batch(op) = transfer {
                 self.step.reply_about_piece(node, op, PieceReply::InTransit);
             }
         }

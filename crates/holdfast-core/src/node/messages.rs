@@ -7,12 +7,13 @@ use bytes::Bytes;
 use super::NodeDispatch;
 use crate::anti_entropy::comparisons::compare::answer::{load_for_answer, serve_compare};
 use crate::anti_entropy::damage::chunk_repair::ChunkRepairOp;
+use crate::anti_entropy::pull::serve::{load_for_pull, serve_pull};
 use crate::bodies::remove::{load_for_removal, serve_removal};
 use crate::bodies::serve::{load_for_piece, serve_piece};
 use crate::bodies::strays::note_if_repaired;
 use crate::bodies::write::serve_chunk_write;
 use crate::coordinators::go_ahead::GoAheadOp;
-use crate::origin::Origin;
+use crate::origin::{Origin, RENEW_AFTER_MS};
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::disk::sync_queue::SyncWaiter;
 use crate::replica::parts::Parts;
@@ -103,10 +104,12 @@ impl NodeDispatch<'_> {
             } => {
                 request.deadline_ms = request.deadline_ms.min(envelope.header.deadline_ms);
                 if self.step.coordinators_mut().is_new_forward(from, op) {
+                    let renew_us = (request.what.needs_go_ahead()).then(|| self.step.now().after_ms(RENEW_AFTER_MS));
                     let origin = Origin::Forwarded {
                         by: from,
                         op,
                         until_us: 0,
+                        renew_us: renew_us.unwrap_or(u64::MAX),
                         up_to: Tick(0),
                         granted_up_to,
                         received_ms: envelope.header.content_ms,
@@ -144,6 +147,7 @@ impl NodeDispatch<'_> {
             | Message::RoundReply { op, .. }
             | Message::LayoutReply { op, .. }
             | Message::PieceReply { op, .. }
+            | Message::PullReply { op, .. }
             | Message::GcReply { op, .. } => {
                 self.wake(op, OperationEvent::Reply(from, envelope.message));
             }
@@ -159,6 +163,7 @@ impl NodeDispatch<'_> {
                 ask if self.ask_read_only_disks(from, op, envelope.header.request, &ask) => {}
                 ask => serve_piece(self.step.replica_mut(), from, op, ask),
             },
+            Message::Pull { op, ask } => serve_pull(self.step.anti_entropy_mut(), from, op, *ask),
             Message::WriteChunk {
                 op,
                 header,
@@ -215,6 +220,7 @@ impl NodeDispatch<'_> {
                 ..
             } => load_for_removal(self.step.replica(), ranges),
             Message::Piece { ask, .. } => load_for_piece(ask),
+            Message::Pull { ask, .. } => load_for_pull(ask),
             message => load_for_request(self.step.replica(), from, message),
         }
     }

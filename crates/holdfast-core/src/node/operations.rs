@@ -18,7 +18,7 @@ use crate::gc::GcLayer;
 use crate::gc::collect::CollectOp;
 use crate::gc::owed::OwedRemovalsOp;
 use crate::gc::sweep::SweepOp;
-use crate::layout_change::{HalfSurveyOp, LayoutLayer, LayoutStep};
+use crate::layout_change::{HalfCheckOp, LayoutLayer, LayoutStep};
 use crate::replica::ReplicaLayer;
 use crate::replica::parts::Parts;
 use crate::replica::step::{LOAD_AGAIN_MS, LoadWaiter, Step};
@@ -99,7 +99,7 @@ impl AnyOperation {
         delegate!(self, step, (op, step) => op.load(step, event))
     }
 
-    fn handle(&mut self, step: &mut LayoutStep<'_>, event: OperationEvent) -> Option<Progress> {
+    fn handle(&mut self, step: &mut LayoutStep<'_>, event: OperationEvent) -> Progress {
         delegate!(self, step, (op, step) => op.handle(step, event))
     }
 }
@@ -233,12 +233,12 @@ impl NodeDispatch<'_> {
                 break;
             }
             match running.op.handle(&mut self.step, event) {
-                Some(Progress::Done) => {
+                Progress::Done => {
                     self.withdraw(id, running.op.straggling_bytes().is_some());
                     return self.withdraw(running.op.id(), false);
                 }
-                Some(Progress::Until(wake_us)) => running.wake_us = self.wake_time_us(&running.op, wake_us),
-                None => {}
+                Progress::Until(wake_us) => running.wake_us = self.wake_time_us(&running.op, wake_us),
+                Progress::Unchanged => {}
             }
             if running.op.id() != id {
                 self.withdraw(id, false);
@@ -339,7 +339,7 @@ impl NodeDispatch<'_> {
         self.step.acceptor_mut().scrub_if_due();
         self.step.acceptor_mut().retry_repairs_if_due();
         self.step.check_layout_if_due();
-        HalfSurveyOp::spawn_if_due(&mut self.step);
+        HalfCheckOp::spawn_if_due(&mut self.step);
         loop {
             self.follow_up();
             self.step.anti_entropy_mut().begin_due_comparisons();

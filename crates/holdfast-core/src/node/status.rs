@@ -16,7 +16,7 @@ use crate::replica::parts::{Parts, ReplicaStep};
 use crate::types::comparison::{ComparisonState, WantedComparison};
 use crate::types::erasure::PieceStats;
 use crate::types::garbage::GarbageStats;
-use crate::types::ids::{ActorId, NodeId, SYSTEM_BUCKET};
+use crate::types::ids::{ActorId, BucketId, NodeId, Partition, SYSTEM_BUCKET};
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::repair::RepairReport;
@@ -218,6 +218,12 @@ impl Node {
     #[must_use]
     pub const fn refill_status(&self) -> RefillStatus {
         self.replica.disk().refill_status()
+    }
+
+    /// How many records this disk holds, in runs of one partition and bucket. `None` until it has been read through.
+    #[must_use]
+    pub fn record_counts(&self) -> Option<Vec<(Partition, BucketId, u64)>> {
+        self.replica.fingerprints().record_counts()
     }
 
     /// A member whose comparison this node's refill of pieces still needs, preferably one that is down (rule E8).

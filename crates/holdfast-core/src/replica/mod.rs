@@ -22,7 +22,7 @@
 //! accessor, as in `step.hints().read(&place)`. `serve` answers other nodes with the help of all parts.
 //! `step.rs` has the time and the outbox, `loads.rs` reads rows before a step needs them, and
 //! `scan_skipping_corruption.rs` a scan for work that must go on
-//! despite damage. `old_records.rs` brings back the records of a rolled-back disk.
+//! despite damage. `old_records.rs` brings back the records of a rolled-back disk. `poll.rs` asks a set of members.
 
 pub(crate) mod acceptor;
 pub(crate) mod buckets;
@@ -35,6 +35,7 @@ pub(crate) mod layouts;
 mod loads;
 pub(crate) mod old_records;
 pub(crate) mod parts;
+pub(crate) mod poll;
 pub(crate) mod reconcile;
 pub(crate) mod rows;
 pub(crate) mod scan_skipping_corruption;

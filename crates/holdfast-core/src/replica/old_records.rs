@@ -27,7 +27,7 @@ use crate::wire::effect::{Effect, Notice};
 use crate::wire::format::record::decode_row;
 use crate::wire::layout_message::MovedRows;
 use crate::wire::load::Load;
-use crate::wire::message::{Message, OpId, RecordCopy};
+use crate::wire::message::{OpId, RecordCopy};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 
 /// A page of records from a disk that proved to be an old copy. The default, an empty last page, is for a deleted copy.
@@ -191,10 +191,6 @@ impl Operation<ReplicaLayer> for OldRecordsOp {
         }
     }
 
-    fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
-        self.timer(step)
-    }
-
     /// Merges the page of old records, or retries a merge that has failed, as on a full disk.
     fn timer(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         if !self.is_merged {
@@ -208,10 +204,6 @@ impl Operation<ReplicaLayer> for OldRecordsOp {
             step.disk_mut().old_records_taken(self.page.next.take());
         }
         Progress::Done
-    }
-
-    fn reply(&mut self, step: &mut ReplicaStep<'_>, _: NodeId, _: Message) -> Progress {
-        self.timer(step)
     }
 
     fn peer_down(&mut self, step: &mut ReplicaStep<'_>, _: NodeId) -> Progress {

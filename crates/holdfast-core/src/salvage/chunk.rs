@@ -7,10 +7,11 @@ use alloc::vec::Vec;
 
 use crate::bodies::placement::possible_holders;
 use crate::layout::MemberRole;
+use crate::replica::ReplicaLayer;
 use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::poll::{Next, Poll};
 use crate::replica::step::{About, Step};
 use crate::salvage::census::{Census, placement_of};
-use crate::salvage::inquiry::{Next, Task};
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
@@ -59,8 +60,10 @@ impl ChunkTask {
     }
 }
 
-impl Task for ChunkTask {
-    fn begin(&mut self, step: &ReplicaStep<'_>) -> Next {
+impl Poll<ReplicaLayer> for ChunkTask {
+    type Outcome = SalvageOutcome;
+
+    fn begin(&mut self, step: &ReplicaStep<'_>) -> Next<SalvageOutcome> {
         (self.stage, self.census, self.denials) = (Stage::CountingHomes, Census::default(), 0);
         placement_of(step, &self.offer.header)
             .map_or_else(Next::Answer, |placement| Next::Ask(placement.homes().collect()))
@@ -85,7 +88,7 @@ impl Task for ChunkTask {
         true
     }
 
-    fn conclude(&mut self, step: &ReplicaStep<'_>) -> Next {
+    fn conclude(&mut self, step: &ReplicaStep<'_>) -> Next<SalvageOutcome> {
         let placement = match placement_of(step, &self.offer.header) {
             Ok(placement) => placement,
             Err(outcome) => return Next::Answer(outcome),

@@ -21,10 +21,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::layout::{Layout, MemberRole};
+use crate::replica::ReplicaLayer;
 use crate::replica::old_records::may_return_to;
 use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::poll::{Next, Poll};
 use crate::replica::step::{About, Step};
-use crate::salvage::inquiry::{Next, Task};
 use crate::types::bucket::{BucketSettings, Versioning};
 use crate::types::erasure::Piece;
 use crate::types::ids::{Dot, NodeId};
@@ -273,7 +274,7 @@ impl RecordTask {
         bodies.filter(|(dot, _)| is_named(*dot)).cloned().collect()
     }
 
-    fn outcome_of_writes(&self, homes: &[NodeId], success: SalvageOutcome) -> Next {
+    fn outcome_of_writes(&self, homes: &[NodeId], success: SalvageOutcome) -> Next<SalvageOutcome> {
         Next::Answer(match self.refusal {
             _ if homes.iter().all(|home| self.written.contains(home)) => success,
             Some(refusal) => SalvageOutcome::Refused(refusal),
@@ -306,8 +307,10 @@ fn recollection_in(result: ReadResult) -> Recollection {
     }
 }
 
-impl Task for RecordTask {
-    fn begin(&mut self, step: &ReplicaStep<'_>) -> Next {
+impl Poll<ReplicaLayer> for RecordTask {
+    type Outcome = SalvageOutcome;
+
+    fn begin(&mut self, step: &ReplicaStep<'_>) -> Next<SalvageOutcome> {
         if self.stage != Stage::Writing {
             (self.stage, self.asked_ms, self.answers) = (Stage::AskingHomes, step.now().wall_ms, BTreeMap::new());
             (self.damaged, self.to_ask_again, self.written) = Default::default();
@@ -369,7 +372,7 @@ impl Task for RecordTask {
         result != Err(Refusal::Overloaded)
     }
 
-    fn conclude(&mut self, step: &ReplicaStep<'_>) -> Next {
+    fn conclude(&mut self, step: &ReplicaStep<'_>) -> Next<SalvageOutcome> {
         if !self.to_ask_again.is_empty() {
             return Next::Ask(core::mem::take(&mut self.to_ask_again));
         }

@@ -10,10 +10,11 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::bodies::placement::{Placement, possible_holders};
+use crate::replica::ReplicaLayer;
 use crate::replica::parts::ReplicaStep;
+use crate::replica::poll::{Next, Poll};
 use crate::replica::step::Step;
 use crate::salvage::census::{Census, placement_of};
-use crate::salvage::inquiry::{Next, Task};
 use crate::types::erasure::{Piece, PieceBody};
 use crate::types::ids::NodeId;
 use crate::types::storage::{ChunkHeader, StoredPiece};
@@ -112,8 +113,10 @@ impl SupplyTask {
     }
 }
 
-impl Task for SupplyTask {
-    fn begin(&mut self, step: &ReplicaStep<'_>) -> Next {
+impl Poll<ReplicaLayer> for SupplyTask {
+    type Outcome = SalvageOutcome;
+
+    fn begin(&mut self, step: &ReplicaStep<'_>) -> Next<SalvageOutcome> {
         (self.stage, self.census, self.tried) = (Stage::Counting, Census::default(), BTreeSet::new());
         match placement_of(step, &self.header) {
             Err(outcome) => Next::Answer(outcome),
@@ -155,7 +158,7 @@ impl Task for SupplyTask {
         }
     }
 
-    fn conclude(&mut self, step: &ReplicaStep<'_>) -> Next {
+    fn conclude(&mut self, step: &ReplicaStep<'_>) -> Next<SalvageOutcome> {
         let (Ok(placement), Stage::Counting | Stage::Writing) = (placement_of(step, &self.header), self.stage) else {
             return Next::Answer(self.outcome());
         };

@@ -14,6 +14,7 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use bytes::Bytes;
+use core::cmp::Ordering;
 
 /// Why bytes could not be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -51,6 +52,7 @@ pub const COUNT_MAX: usize = 1 << 20;
 #[derive(Default, Debug)]
 pub struct Encoder {
     bytes: Vec<u8>,
+    payload: Bytes,
 }
 
 impl Encoder {
@@ -58,12 +60,19 @@ impl Encoder {
     pub fn with_capacity(capacity: usize) -> Self {
         Self {
             bytes: Vec::with_capacity(capacity),
+            payload: Bytes::new(),
         }
     }
 
     #[must_use]
     pub fn into_vec(self) -> Vec<u8> {
+        debug_assert!(self.payload.is_empty(), "only a message has a payload");
         self.bytes
+    }
+
+    /// The encoded bytes, and the payload that travels beside them.
+    pub(crate) fn into_parts(self) -> (Vec<u8>, Bytes) {
+        (self.bytes, self.payload)
     }
 
     #[must_use]
@@ -124,6 +133,13 @@ impl Encoder {
     pub fn str(&mut self, value: &str) {
         self.bytes(value.as_bytes());
     }
+
+    /// Writes the length of a body, and keeps the body as the one payload, without copying it.
+    pub(crate) fn payload(&mut self, body: &Bytes) {
+        debug_assert!(self.payload.is_empty(), "a message has one payload");
+        self.count(body.len());
+        self.payload = body.clone();
+    }
 }
 
 /// Decodes values from the front of a buffer.
@@ -132,15 +148,18 @@ pub struct Decoder<'a> {
     rest: &'a [u8],
     /// The frame that `rest` is part of, so byte strings can be slices of it.
     frame: Option<&'a Bytes>,
+    /// The payload that came with the frame, until a field takes it.
+    payload: Option<&'a Bytes>,
 }
 
 impl<'a> Decoder<'a> {
     /// A decoder whose byte strings are slices of the frame, and not copies.
     #[must_use]
-    pub fn over_frame(frame: &'a Bytes) -> Self {
+    pub fn over_frame(frame: &'a Bytes, payload: &'a Bytes) -> Self {
         Self {
             rest: frame,
             frame: Some(frame),
+            payload: (!payload.is_empty()).then_some(payload),
         }
     }
 
@@ -150,6 +169,7 @@ impl<'a> Decoder<'a> {
         Self {
             rest: slice,
             frame: None,
+            payload: None,
         }
     }
 
@@ -163,6 +183,14 @@ impl<'a> Decoder<'a> {
         self.rest.first() == Some(&byte) && self.u8().is_ok()
     }
 
+    /// Reads the first byte of a format that has only one version.
+    pub(crate) fn version(&mut self, what: &'static str, known: u8) -> Result<(), DecodeError> {
+        match self.u8()? {
+            version if version == known => Ok(()),
+            version => Err(DecodeError::UnknownVersion { what, version }),
+        }
+    }
+
     /// Consumes and returns the rest of the input.
     pub fn take_rest(&mut self) -> &'a [u8] {
         core::mem::take(&mut self.rest)
@@ -170,7 +198,7 @@ impl<'a> Decoder<'a> {
 
     /// Fails unless the whole input has been decoded.
     pub const fn finish(&self) -> Result<(), DecodeError> {
-        if self.rest.is_empty() {
+        if self.rest.is_empty() && self.payload.is_none() {
             Ok(())
         } else {
             Err(DecodeError::TrailingBytes)
@@ -285,6 +313,19 @@ impl<'a> Decoder<'a> {
     /// Reads a length, then a string, borrowed.
     pub fn text(&mut self, what: &'static str, bytes_max: usize) -> Result<&'a str, DecodeError> {
         core::str::from_utf8(self.slice(what, bytes_max)?).map_err(|_| DecodeError::BadUtf8)
+    }
+
+    /// Reads a length, and takes the payload, which must be that long.
+    pub(crate) fn payload(&mut self, bytes_max: usize) -> Result<Bytes, DecodeError> {
+        let (length, payload) = (self.varint()?, self.payload.take().cloned().unwrap_or_default());
+        if length > bytes_max as u64 {
+            return Err(DecodeError::TooLong { what: "payload" });
+        }
+        match length.cmp(&(payload.len() as u64)) {
+            Ordering::Equal => Ok(payload),
+            Ordering::Greater => Err(DecodeError::Truncated),
+            Ordering::Less => Err(DecodeError::TrailingBytes),
+        }
     }
 
     /// Converts a slice of the input into `Bytes` that outlive the decoder, without a copy if there is a frame.

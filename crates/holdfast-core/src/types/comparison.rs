@@ -21,6 +21,8 @@ pub enum ComparisonReason {
     ThirdRefill,
     /// This node has a damaged table, and the member must have its rows before they are set aside (rule R3).
     DamagedTable,
+    /// This node cannot read a range of its rows, which only a comparison repairs and reads again (rules A2, R5).
+    DamagedRange,
     /// This node's registry may lack rows: damage hides some, or a bucket is unknown (rules B3, B8).
     IncompleteRegistry,
     /// The member may lack chunks that this node has failed to read (rule E8).

@@ -252,6 +252,11 @@ impl Segments {
         self.by_start.values().map(|segment| segment.count).sum()
     }
 
+    /// The first key and the number of rows of each segment.
+    pub(crate) fn row_counts(&self) -> impl Iterator<Item = (&[u8], u64)> {
+        self.by_start.iter().map(|(start, segment)| (&**start, segment.count))
+    }
+
     /// The number of rows in the fingerprinted range that begins with this key.
     pub(crate) fn row_count_at(&self, start: &[u8]) -> u64 {
         self.by_start.get(start).map_or(0, |segment| segment.count)

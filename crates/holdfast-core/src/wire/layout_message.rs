@@ -80,17 +80,12 @@ pub struct MovedRows {
 impl MovedRows {
     /// The approximate size of the moved rows, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
-        let siblings = self.records.iter().flat_map(|(_, copy)| copy.record.siblings());
-        let headers = siblings
-            .flat_map(|sibling| &sibling.content.headers)
-            .map(|(name, value)| name.len() + value.len());
-        let keys = self.records.iter().map(|(place, _)| place.key.len());
-        let bodies = self
+        let records = self
             .records
             .iter()
-            .flat_map(|(_, copy)| &copy.bodies)
-            .map(|(_, body)| body.len());
-        let multipart = self.multipart.iter().map(|row| row.value.len());
-        headers.chain(keys).chain(bodies).chain(multipart).sum::<usize>() as u64
+            .map(|(place, copy)| place.key.len() as u64 + copy.bytes());
+        records
+            .chain(self.multipart.iter().map(|row| row.value.len() as u64))
+            .sum()
     }
 }

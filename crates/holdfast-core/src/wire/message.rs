@@ -4,10 +4,8 @@
 //! names the operation that asked; if that has ended, the reply is ignored.
 
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use core::cmp::{Ordering, Reverse};
 
 use crate::types::announcement::{Announcement, PriorKnowledge};
 use crate::types::context::Context;
@@ -17,14 +15,17 @@ use crate::types::ids::{BucketId, ChunkId, ClusterId, Dot, NodeId, Partition, Po
 use crate::types::place::Place;
 use crate::types::record::Record;
 use crate::types::storage::{ChunkHeader, Space};
-use crate::types::version::{VersionQuestion, VersionRank};
-use crate::wire::format::encoded::EncodedRecord;
+use crate::types::version::VersionQuestion;
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
 use crate::wire::piece_message::{PieceReply, PieceRequest};
+use crate::wire::pull_message::{PullReply, PullRequest};
 use crate::wire::request::{Answer, ClientRequest, ObjectCount, WantedBodies};
 use crate::wire::round_message::{RoundReply, RoundRequest};
 use crate::wire::route_reply::RouteReply;
 use crate::wire::salvage::Recollection;
+
+pub(crate) use crate::wire::list_message::WalkPosition;
+pub use crate::wire::list_message::{ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind};
 
 /// Builds the write that repairs a stale copy of a key.
 pub(crate) fn repair_write(op: OpId, place: Place, record: Record, bodies: Vec<(Dot, Bytes)>) -> ReplicaWrite {
@@ -80,6 +81,20 @@ pub struct RecordCopy {
 }
 
 impl RecordCopy {
+    /// The size of the headers and bodies, in bytes. The rest of a record is small.
+    pub(crate) fn bytes(&self) -> u64 {
+        let headers = self
+            .record
+            .siblings()
+            .iter()
+            .flat_map(|sibling| &sibling.content.headers);
+        let bodies = self.bodies.iter().map(|(_, body)| body.len());
+        headers
+            .map(|(name, value)| name.len() + value.len())
+            .chain(bodies)
+            .sum::<usize>() as u64
+    }
+
     /// Merges another copy of the record, and keeps one body for each sibling that survives.
     pub(crate) fn merge(&mut self, other: Self) {
         self.record.merge(&other.record);
@@ -268,6 +283,10 @@ pub enum Message {
     Piece { op: OpId, ask: Box<PieceRequest> },
     /// The answer to [`Self::Piece`].
     PieceReply { op: OpId, reply: Box<PieceReply> },
+    /// An offer of records to a home, or that home's request for some of them (rule A3).
+    Pull { op: OpId, ask: Box<PullRequest> },
+    /// An answer to [`Self::Pull`].
+    PullReply { op: OpId, reply: Box<PullReply> },
 }
 
 impl Message {
@@ -291,6 +310,7 @@ impl Message {
                 | Self::GcRequest { .. }
                 | Self::Round { .. }
                 | Self::Layout { .. }
+                | Self::Pull { .. }
         )
     }
 
@@ -299,18 +319,17 @@ impl Message {
     /// (rule D7).
     #[must_use]
     pub(crate) fn carries_records(&self) -> bool {
-        if let Self::Layout { ask, .. } = self {
-            return matches!(**ask, LayoutRequest::Merge(_));
-        }
-        matches!(
-            self,
+        match self {
+            Self::Layout { ask, .. } => matches!(**ask, LayoutRequest::Merge(_)),
+            Self::PullReply { reply, .. } => matches!(**reply, PullReply::Records(_)),
             Self::Write(_)
-                | Self::WriteMultipart { .. }
-                | Self::ReadReply { .. }
-                | Self::ReadMultipartReply { .. }
-                | Self::Round { .. }
-                | Self::RoundReply { .. }
-        )
+            | Self::WriteMultipart { .. }
+            | Self::ReadReply { .. }
+            | Self::ReadMultipartReply { .. }
+            | Self::Round { .. }
+            | Self::RoundReply { .. } => true,
+            _ => false,
+        }
     }
 }
 
@@ -419,111 +438,6 @@ pub enum Refusal {
     SettingsChanged,
     /// The version has had an object lock, so only a round may remove it (rule V8).
     Locked,
-}
-
-/// The parameters of a listing's scan (*walk*) of each index shard (rule Q4).
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ShardWalk {
-    pub bucket: BucketId,
-    /// The prefix that every listed key must have.
-    pub prefix: String,
-    /// The delimiter that groups keys into common prefixes, or empty for none. One live key stands for its group.
-    pub delimiter: String,
-    /// The most live keys and common prefixes to return per shard.
-    pub live_max: u32,
-    /// The most rows to scan per shard, deleted ones included.
-    pub rows_max: u32,
-    pub kind: WalkKind,
-    /// Whether the scan may skip runs of tombstones, and return no rows (rule X3). Only for [`WalkKind::Records`].
-    pub skips_runs: bool,
-}
-
-/// Which records the scan of an index shard returns.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum WalkKind {
-    /// The one record of each key, in a bucket without versions.
-    Records,
-    /// The newest version or delete marker of each key.
-    Current,
-    /// All versions and delete markers of each key, from new to old. Each counts towards the limit of live rows.
-    Versions,
-}
-
-/// Where a listing's scan begins in one index shard.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ShardCursor {
-    pub shard: u16,
-    pub partition: Partition,
-    /// The first key to scan, inclusive.
-    pub from: String,
-    /// The end and the digest of the rows that the coordinator already has of this range. If the receiver's digest is
-    /// equal, it sends no rows.
-    pub known: Option<(WalkEnd, Digest)>,
-    /// The rank below which the scan resumes among the versions of the first key.
-    pub below: Option<VersionRank>,
-    /// Questions about keys on which the copies differ. If there are any, the node answers them instead of scanning.
-    pub questions: Vec<(String, VersionQuestion)>,
-}
-
-/// Where the scan of an index shard ended.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum WalkEnd {
-    /// The scan ended at this version of a key, inclusive. The key may have older versions.
-    Within(String, VersionRank),
-    /// The scan ended at this key, inclusive. More keys may follow.
-    Cut(String),
-    /// The scan reached the end of the prefix.
-    Exhausted,
-}
-
-/// The sort key of a shard's scan: by key, then from new to old. A position without a rank follows its key's versions.
-pub(crate) type WalkPosition<'a> = (&'a str, Reverse<Option<VersionRank>>);
-
-impl WalkEnd {
-    /// The end of a shard's scan whose last row is at this position.
-    pub(crate) fn at((key, Reverse(rank)): WalkPosition<'_>) -> Self {
-        rank.map_or_else(|| Self::Cut(key.into()), |rank| Self::Within(key.into(), rank))
-    }
-
-    /// The position of the scan's last row, or `None` if the scan reached the end of the prefix.
-    pub(crate) fn position(&self) -> Option<WalkPosition<'_>> {
-        match self {
-            Self::Within(key, rank) => Some((key, Reverse(Some(*rank)))),
-            Self::Cut(key) => Some((key, Reverse(None))),
-            Self::Exhausted => None,
-        }
-    }
-
-    pub(crate) fn includes(&self, position: WalkPosition<'_>) -> bool {
-        self.position().is_none_or(|last| position <= last)
-    }
-}
-
-impl Ord for WalkEnd {
-    fn cmp(&self, other: &Self) -> Ordering {
-        let (own, theirs) = (self.position(), other.position());
-        (own.is_none(), own).cmp(&(theirs.is_none(), theirs))
-    }
-}
-
-impl PartialOrd for WalkEnd {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-/// A node's answer to a listing, for one index shard.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ShardRows {
-    /// The shard's rows match the digest in the request, so none are sent.
-    Same,
-    Rows {
-        /// Every scanned row, deleted ones included, in key order. A common prefix ends with its first live row.
-        rows: Vec<(String, EncodedRecord)>,
-        end: WalkEnd,
-    },
-    /// The answers to [`ShardCursor::questions`], in their order.
-    Versions(Vec<VersionsHeld>),
 }
 
 /// An encoded row of [`Space::Uploads`] or [`Space::Parts`]. `replica/rows/multipart.rs` merges its

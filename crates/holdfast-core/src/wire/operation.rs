@@ -31,6 +31,8 @@ pub(crate) trait Layer {
 pub(crate) enum Progress {
     /// The operation waits for an event, or until this monotonic time in microseconds.
     Until(u64),
+    /// The operation keeps waiting as before. That is no answer to its start or to its timer.
+    Unchanged,
     /// The operation has ended.
     Done,
 }
@@ -99,10 +101,15 @@ pub(crate) trait Operation<L: Layer>: Send {
     }
 
     /// Handles [`OperationEvent::Start`].
-    fn start(&mut self, step: &mut L::Step<'_>) -> Progress;
+    fn start(&mut self, step: &mut L::Step<'_>) -> Progress {
+        self.timer(step)
+    }
 
     /// Handles [`OperationEvent::Reply`].
-    fn reply(&mut self, step: &mut L::Step<'_>, from: NodeId, message: Message) -> Progress;
+    fn reply(&mut self, step: &mut L::Step<'_>, from: NodeId, message: Message) -> Progress {
+        let _ = (step, from, message);
+        Progress::Unchanged
+    }
 
     /// Handles [`OperationEvent::Timer`].
     fn timer(&mut self, step: &mut L::Step<'_>) -> Progress;
@@ -114,19 +121,22 @@ pub(crate) trait Operation<L: Layer>: Send {
     }
 
     /// Handles [`OperationEvent::PeerDown`].
-    fn peer_down(&mut self, step: &mut L::Step<'_>, node: NodeId) -> Progress;
-
-    /// Handles this node's adoption of another layout. An operation that counts answers of homes must retry under a new
-    /// id (rule L4). `None` means that the operation keeps waiting as before.
-    fn layout_changed(&mut self, step: &mut L::Step<'_>) -> Option<Progress> {
-        let _ = step;
-        None
+    fn peer_down(&mut self, step: &mut L::Step<'_>, node: NodeId) -> Progress {
+        let _ = (step, node);
+        Progress::Unchanged
     }
 
-    /// Handles [`OperationEvent::ReplyExpired`]. With `None`, the operation continues as if the reply had been lost.
-    fn reply_expired(&mut self, step: &mut L::Step<'_>, from: NodeId) -> Option<Progress> {
+    /// Handles this node's adoption of another layout. An operation that counts answers of homes must retry under a new
+    /// id (rule L4).
+    fn layout_changed(&mut self, step: &mut L::Step<'_>) -> Progress {
+        let _ = step;
+        Progress::Unchanged
+    }
+
+    /// Handles [`OperationEvent::ReplyExpired`]. By default, the operation continues as if the reply had been lost.
+    fn reply_expired(&mut self, step: &mut L::Step<'_>, from: NodeId) -> Progress {
         let _ = (step, from);
-        None
+        Progress::Unchanged
     }
 
     /// Handles [`OperationEvent::OwnLoaded`].
@@ -206,11 +216,11 @@ pub(crate) trait Operation<L: Layer>: Send {
         }
     }
 
-    /// Dispatches an event to its handler. `None` means that the operation keeps waiting as before.
-    fn handle(&mut self, step: &mut L::Step<'_>, event: OperationEvent) -> Option<Progress> {
-        Some(match event {
-            OperationEvent::LayoutChanged => return self.layout_changed(step),
-            OperationEvent::ReplyExpired(from) => return self.reply_expired(step, from),
+    /// Dispatches an event to its handler.
+    fn handle(&mut self, step: &mut L::Step<'_>, event: OperationEvent) -> Progress {
+        match event {
+            OperationEvent::LayoutChanged => self.layout_changed(step),
+            OperationEvent::ReplyExpired(from) => self.reply_expired(step, from),
             OperationEvent::OwnLoaded(result) => self.own_loaded(step, result),
             OperationEvent::Start => self.start(step),
             OperationEvent::Reply(from, message) => self.reply(step, from, message),
@@ -223,6 +233,6 @@ pub(crate) trait Operation<L: Layer>: Send {
             OperationEvent::OwnChunkRead(result) => self.own_chunk_read(step, result),
             OperationEvent::OwnChunksScrubbed(found) => self.own_chunks_scrubbed(step, *found),
             OperationEvent::Coded(result) => self.coded(step, result),
-        })
+        }
     }
 }

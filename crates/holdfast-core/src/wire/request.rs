@@ -306,6 +306,17 @@ pub struct Upload {
     pub step: UploadStep,
 }
 
+impl Upload {
+    /// Whether the step ends in a round (rules C1, C5).
+    pub(crate) const fn needs_round(&self) -> bool {
+        match &self.step {
+            UploadStep::Complete { condition, .. } => condition.is_some() || self.settings.strict,
+            UploadStep::Abort { .. } => self.settings.strict,
+            _ => false,
+        }
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum UploadStep {
     /// Begins an upload. Answered by [`Answer::UploadCreated`].

@@ -10,10 +10,12 @@ use holdfast_core::types::ids::{ActorId, BucketId, NodeId, PartId, Position, Req
 use holdfast_core::types::import::{ImportedValue, ImportedVersion};
 use holdfast_core::types::storage::{ChunkHeader, Space};
 use holdfast_core::wire::format::encoded::EncodedRecord;
+use holdfast_core::wire::layout_message::MovedRows;
 use holdfast_core::wire::message::{
     Comparison, ComparisonSubject, Envelope, Message, MultipartRange, MultipartRow, RangeRows, ReadResult, RecordCopy,
     Refusal, ReplicaWrite, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind, WritePurpose, WriteReceipt,
 };
+use holdfast_core::wire::pull_message::{PullReply, PullRequest};
 use holdfast_core::wire::request::{
     Answer, ClientRequest, Get, GetOutcome, List, ListOutcome, ListScope, PageEntry, Put, PutOutcome, PutValue,
     ReadChunk, ReadFault, Request, StateChange, Upload, UploadStep, WantedBodies, WriteChunk, WriteError, WriteFault,
@@ -39,6 +41,7 @@ pub fn envelope() -> BoxedStrategy<Envelope> {
         6 => piece_message(),
         8 => range_message(),
         2 => gc_message(),
+        2 => pull_message(),
         4 => (op(), tick(), client_request()).prop_map(|(op, granted_up_to, request)| Message::Forward { op, granted_up_to, request }),
         4 => (op(), answer()).prop_map(|(op, answer)| Message::ForwardReply { op, answer }),
     ];
@@ -135,6 +138,28 @@ fn key_message() -> BoxedStrategy<Message> {
         (op(), or_refusal(written.boxed())).prop_map(|(op, result)| Message::WriteReply { op, result }),
         read,
         (op(), or_refusal(found.boxed())).prop_map(|(op, result)| Message::ReadReply { op, result }),
+    ]
+    .boxed()
+}
+
+fn pull_message() -> BoxedStrategy<Message> {
+    let ask = prop_oneof![
+        vec((place(), digest()), 0..3).prop_map(PullRequest::Offer),
+        vec((place(), context()), 0..3).prop_map(PullRequest::Fetch),
+    ];
+    let fetched = (number(), vec((place(), copy()), 0..3)).prop_map(|(key_count, records)| MovedRows {
+        key_count,
+        records,
+        multipart: Vec::new(),
+    });
+    let reply = prop_oneof![
+        Just(PullReply::Pending),
+        vec(any::<bool>(), 0..4).prop_map(PullReply::Held),
+        fetched.prop_map(PullReply::Records),
+    ];
+    prop_oneof![
+        (op(), ask.prop_map(Box::new)).prop_map(|(op, ask)| Message::Pull { op, ask }),
+        (op(), reply.prop_map(Box::new)).prop_map(|(op, reply)| Message::PullReply { op, reply }),
     ]
     .boxed()
 }

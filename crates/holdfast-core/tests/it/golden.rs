@@ -147,10 +147,12 @@ const fn number_of(message: &Message) -> usize {
         Message::LayoutReply { .. } => 31,
         Message::Piece { .. } => 32,
         Message::PieceReply { .. } => 33,
+        Message::Pull { .. } => 34,
+        Message::PullReply { .. } => 35,
     }
 }
 
-const VARIANTS: usize = 34;
+const VARIANTS: usize = 36;
 
 #[test]
 fn every_message_has_a_golden_file() {

@@ -12,6 +12,7 @@ mod import_samples;
 mod layout_samples;
 mod limits;
 mod piece_samples;
+mod pull_samples;
 mod round_samples;
 mod round_trip;
 mod rows;

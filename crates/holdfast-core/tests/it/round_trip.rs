@@ -7,7 +7,7 @@ use holdfast_core::types::record::Record;
 use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::format::message;
 use holdfast_core::wire::format::record::{
-    decode_record, decode_row, decode_row_local, encode_record, encode_row, record_digest, record_in_row, row_digest,
+    decode_record, decode_row, encode_record, encode_row, record_digest, record_in_row, row_digest,
 };
 use holdfast_core::wire::format::rows::{
     decode_counts, decode_entry, decode_entry_row, decode_manifest, decode_part, decode_upload, encode_counts,
@@ -81,7 +81,6 @@ proptest! {
     fn rows_end_with_the_record(local in local(), record in record()) {
         let row = encode_row(local, &record);
         prop_assert_eq!(record_in_row(&row), Ok(&encode_record(&record)[..]));
-        prop_assert_eq!(decode_row_local(&row), Ok(local));
         prop_assert_eq!(row_digest(&row), Ok(record_digest(&record)));
         prop_assert_eq!(decode_row(row), Ok((local, record)));
     }

@@ -395,6 +395,7 @@ pub fn messages() -> Vec<(String, Envelope)> {
         .chain(crate::import_samples::messages())
         .chain(crate::import_samples::whole_reads())
         .chain(crate::piece_samples::messages())
+        .chain(crate::pull_samples::messages())
     {
         add(name, message);
     }

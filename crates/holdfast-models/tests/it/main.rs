@@ -1,6 +1,7 @@
 //! Every state of small models: the rules keep their promises, and each planted fault breaks one.
 
 mod absence;
+mod damage;
 mod gc_barrier;
 mod joint;
 mod leases;

@@ -12,7 +12,7 @@
 
 use bytes::Bytes;
 use holdfast_core::types::disk_class::{CLIENT_WEIGHT, DiskClass};
-use holdfast_core::wire::link::Transfer;
+use holdfast_core::wire::link::{FAR_US, Transfer};
 use holdfast_core::wire::message::OpId;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -203,7 +203,10 @@ impl PeerOutbox {
         if message.head.len() > HEAD_BYTES_MAX || bytes > MESSAGE_BYTES_MAX {
             return SendOutcome::TooLong;
         }
-        let small = bytes <= SMALL_BYTES_MAX && !ticket.is_some_and(|ticket| ticket.is_held);
+        // On a thin link, background work would delay the clients' messages behind it on their common connection.
+        let is_far = || self.counters.round_trip_us.load(Ordering::Relaxed) >= FAR_US;
+        let yields = ticket.is_some_and(|ticket| ticket.is_held || !ticket.is_for_client() && is_far());
+        let small = bytes <= SMALL_BYTES_MAX && !yields;
         let cost = message.cost();
         let mut queues = self.queues.lock();
         if !queues.up {
@@ -233,7 +236,12 @@ impl PeerOutbox {
                 (own_ms.saturating_add(1)..own_ms.saturating_add(OVERTAKEN_MS)).contains(&other_ms)
             })
         };
-        let overtaken = queue.messages.iter().rev().take_while(is_younger).count();
+        // Background work leaves in the order in which the limit of the uplink releases it.
+        let due = |ticket: Option<Ticket>| ticket.filter(|it| !small && !it.is_for_client()).map(|it| it.queued);
+        let is_due_later = |other: &&OutgoingMessage| due(ticket).is_some() && due(other.ticket) > due(ticket);
+        let overtaken = (queue.messages.iter().rev())
+            .take_while(|other| is_younger(other) || is_due_later(other))
+            .count();
         queue.messages.insert(queue.messages.len() - overtaken, message);
         let wakes_watcher = ticket.is_some() && std::mem::take(&mut queues.is_unwatched);
         drop(queues);

@@ -10,7 +10,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use holdfast_core::node::{Input, OldRecords, RefillStatus};
-use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::ids::{BucketId, NodeId, Partition};
 use holdfast_core::types::old_copy::{OldRecordsCursor, ROLLED_BACK_KEY};
 use holdfast_core::types::storage::Space;
 use holdfast_store::salvage::OldStore;
@@ -41,6 +41,11 @@ impl RunningNode {
     #[must_use]
     pub fn refill_awaits(&self) -> Option<NodeId> {
         self.inner.lock_core().node.refill_awaits()
+    }
+
+    #[must_use]
+    pub fn record_counts(&self) -> Option<Vec<(Partition, BucketId, u64)>> {
+        self.inner.lock_core().node.record_counts()
     }
 
     /// Ends this member's refill as soon as it is stuck. A member that is not refilling ignores that.

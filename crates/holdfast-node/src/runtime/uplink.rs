@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use holdfast_core::config::MESSAGE_LIFE_MS;
 use holdfast_core::layout::Layout;
 use holdfast_core::types::disk_class::DiskClass;
 use holdfast_core::types::ids::{ChunkId, NodeId};
-use holdfast_core::wire::link::TRANSIT_US_MAX;
+use holdfast_core::wire::link::{TRANSIT_US_MAX, Transfer};
 use holdfast_core::wire::message::{Envelope, Message};
 
 use super::Inner;
@@ -20,33 +21,61 @@ use crate::peer::Ticket;
 /// before it has crossed (rule Z1), and each retry would book the link again.
 const HELD_MAX: Duration = Duration::from_micros(TRANSIT_US_MAX / 2);
 
+/// The longest that records are held back, because they would expire on their way (rule G2).
+const RECORDS_HELD_MAX: Duration = Duration::from_millis(MESSAGE_LIFE_MS);
+
 /// The bytes that are scheduled to leave this zone and may not have left yet. As bytes, they follow a new rate limit.
 #[derive(Debug)]
 pub(super) struct UplinkBacklog {
     bytes: f64,
+    /// How many of them are records. Those wait only for each other, and later pieces make up for that.
+    record_bytes: f64,
     at: Instant,
+}
+
+/// What a booking of the uplink is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cargo {
+    Records,
+    Bodies,
 }
 
 impl UplinkBacklog {
     pub(super) const fn empty(at: Instant) -> Self {
-        Self { bytes: 0.0, at }
+        Self {
+            bytes: 0.0,
+            record_bytes: 0.0,
+            at,
+        }
     }
 
     /// Books bytes, and returns how long they must wait. Nothing is booked if that is longer than `wait_max`.
     fn book(
         &mut self,
         now: Instant,
-        bytes: usize,
+        (cargo, bytes): (Cargo, usize),
         bytes_per_s: f64,
         wait_max: Duration,
     ) -> Result<Duration, Overbooked> {
-        self.bytes = (self.bytes - now.saturating_duration_since(self.at).as_secs_f64() * bytes_per_s).max(0.0);
+        let sent_bytes = now.saturating_duration_since(self.at).as_secs_f64() * bytes_per_s;
+        (self.bytes, self.record_bytes) = (
+            (self.bytes - sent_bytes).max(0.0),
+            (self.record_bytes - sent_bytes).max(0.0),
+        );
         self.at = now;
-        let wait = Duration::from_secs_f64(self.bytes / bytes_per_s);
+        let ahead_bytes = if cargo == Cargo::Records {
+            self.record_bytes
+        } else {
+            self.bytes
+        };
+        let wait = Duration::from_secs_f64(ahead_bytes / bytes_per_s);
         if wait > wait_max {
             return Err(Overbooked);
         }
         self.bytes += bytes as f64;
+        if cargo == Cargo::Records {
+            self.record_bytes += bytes as f64;
+        }
         Ok(wait)
     }
 }
@@ -80,11 +109,15 @@ fn is_spare_copy(layout: &Layout, [from, to]: [NodeId; 2], chunk: ChunkId) -> bo
 impl Inner {
     /// Schedules bytes under the rate limit of the zone's uplink, and returns when they may leave. `None`: at once.
     pub(super) fn book_uplink(&self, bytes: usize, wait_max: Duration) -> Result<Option<Instant>, Overbooked> {
+        self.book((Cargo::Bodies, bytes), wait_max)
+    }
+
+    fn book(&self, load: (Cargo, usize), wait_max: Duration) -> Result<Option<Instant>, Overbooked> {
         let Some(share) = share_bytes_per_s(&self.layout(), self.identity.node) else {
             return Ok(None);
         };
         let (mut backlog, now) = (self.uplink_backlog.lock(), Instant::now());
-        let wait = backlog.book(now, bytes, share, wait_max)?;
+        let wait = backlog.book(now, load, share, wait_max)?;
         Ok((!wait.is_zero()).then(|| now + wait))
     }
 
@@ -111,7 +144,11 @@ impl Inner {
         if DiskClass::of_request(envelope.header.request) != DiskClass::Background {
             return Ok(Some(ticket));
         }
-        let start = self.book_uplink(bytes, HELD_MAX)?;
+        let start = if Transfer::of(&envelope.message).is_some_and(Transfer::is_of_records) {
+            self.book((Cargo::Records, bytes), RECORDS_HELD_MAX)?
+        } else {
+            self.book((Cargo::Bodies, bytes), HELD_MAX)?
+        };
         Ok(Some(start.map_or(ticket, |start| ticket.held_until(start))))
     }
 }
@@ -148,12 +185,27 @@ mod tests {
         let began = Instant::now();
         let mut backlog = UplinkBacklog::empty(began);
         let mut wait_s = |at_s, bytes_per_s| {
-            let wait = backlog.book(began + Duration::from_secs(at_s), 4_000, bytes_per_s, HELD_MAX);
+            let wait = backlog.book(
+                began + Duration::from_secs(at_s),
+                (Cargo::Bodies, 4_000),
+                bytes_per_s,
+                HELD_MAX,
+            );
             wait.ok().map(|wait| wait.as_secs())
         };
         assert_eq!(wait_s(0, 5.0), Some(0));
         assert!((0..500).step_by(5).all(|at_s| wait_s(at_s, 5.0).is_none()));
         assert_eq!(wait_s(500, 5.0), Some(300));
         assert_eq!(wait_s(500, 500.0), Some(11), "a higher limit shortens the wait at once");
+    }
+
+    #[test]
+    fn records_overtake_pieces_and_later_pieces_wait_for_both() {
+        let now = Instant::now();
+        let mut backlog = UplinkBacklog::empty(now);
+        let waits_s = [Cargo::Bodies, Cargo::Records, Cargo::Records, Cargo::Bodies]
+            .map(|cargo| backlog.book(now, (cargo, 1_000), 100.0, HELD_MAX).ok())
+            .map(|wait| wait.map(|wait| wait.as_secs()));
+        assert_eq!(waits_s, [0, 0, 10, 30].map(Some));
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_core::layout::CodeFacts;
 use holdfast_core::node::{NodeLoad, RefillStatus, SizeSample};
 use holdfast_core::types::comparison::{ComparisonState, WantedComparison};
-use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::ids::{BucketId, NodeId, Partition};
 use holdfast_node::runtime::{ReturningNode, RunningNode, SetAsideRows};
 use holdfast_store::{Statistics, StoreFailure};
 
@@ -68,6 +68,10 @@ impl<'a> NodeRuntime<'a> {
 
     pub fn refill_awaits(self) -> Option<NodeId> {
         self.0.refill_awaits()
+    }
+
+    pub fn record_counts(self) -> Option<Vec<(Partition, BucketId, u64)>> {
+        self.0.record_counts()
     }
 
     pub fn comparisons(self) -> Vec<(WantedComparison, ComparisonState)> {

@@ -68,7 +68,7 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::ImportedSiblingKept, 1),
     (Planted::ClientDeletionCollected, 4),
     (Planted::RemovalUnmarked, 4),
-    (Planted::ImportNotFenced, 26),
+    (Planted::ImportNotFenced, 1),
     (Planted::HintTakesCopy, 0),
     (Planted::LastPassAsksQuorum, 6),
     (Planted::CopyGetsNewId, 0),

@@ -58,11 +58,11 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::UnsentVersionExpires, 23),
     (Planted::ReadTimeIgnored, 1),
     (Planted::AbsentDeletionUnwritten, 1),
-    (Planted::EntryDroppedUnread, 6),
+    (Planted::EntryDroppedUnread, 19),
     (Planted::SurplusDeleted, 23),
-    (Planted::OtherJobIgnored, 54),
+    (Planted::OtherJobIgnored, 326),
     (Planted::UnknownOutcomeNotQueued, 10),
-    (Planted::OldDeletionsDequeued, 14),
+    (Planted::OldDeletionsDequeued, 30),
 ];
 
 /// Clocks that are this far from the true time are still within the 10 s that rule S4 tolerates.

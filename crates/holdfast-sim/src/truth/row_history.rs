@@ -2,8 +2,6 @@
 //!
 //! A message describes a disk as it was at some moment since its request arrived. So checkers ask what a row has held
 //! since then, and need not know when a node read or wrote it.
-//!
-//! **Weak**: a value that a power cut has undone still counts as once synced, if it was replaced before that.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -41,6 +39,8 @@ struct Replaced {
     /// The process that wrote the batch. Each numbers its batches from 1.
     incarnation: u32,
     seq: WriteSeq,
+    /// A power cut has undone the batch that wrote this value, so it was never synced.
+    is_undone: bool,
 }
 
 #[derive(Debug, Default)]
@@ -89,9 +89,19 @@ impl RowHistory {
                 at_us,
                 incarnation,
                 seq: write.seq,
+                is_undone: false,
             });
         }
         std::mem::take(&mut self.of_step)
+    }
+
+    /// Notes that a power cut has undone a process's batches after `last_kept`. The first of them that changed a row
+    /// replaced a value that stays.
+    pub fn note_power_cut(&mut self, incarnation: u32, last_kept: WriteSeq) {
+        for values in self.replaced.iter_mut().flat_map(BTreeMap::values_mut) {
+            let is_lost = |old: &&mut Replaced| old.incarnation == incarnation && old.seq > last_kept;
+            (values.iter_mut().filter(is_lost).skip(1)).for_each(|old| old.is_undone = true);
+        }
     }
 }
 
@@ -134,6 +144,7 @@ impl DiskView<'_> {
         let (earlier, unsynced) = replaced.split_at(replaced.len() - unsynced_count);
         let last = (unsynced.first()).map_or_else(|| self.store.get(space, key), |old| old.value.clone());
         let earlier = earlier.iter().rev().take_while(|old| old.at_us >= since_us);
+        let earlier = earlier.filter(|old| !old.is_undone);
         let mut is_known = self.replaced_us < Some(since_us);
         for value in std::iter::once(last).chain(earlier.map(|old| old.value.clone())) {
             match value {
@@ -256,5 +267,29 @@ mod tests {
         assert_eq!(synced_since(&store, 30), [Some(false), Some(true)]);
         store.corrupt(Space::Parts, b"key");
         assert_eq!(synced_since(&store, 30), [None, None]);
+    }
+
+    #[test]
+    fn a_value_that_a_power_cut_has_undone_was_never_synced() {
+        let (mut store, mut history) = (MemoryStore::new(), RowHistory::default());
+        let values = ["kept", "undone", "last"];
+        for value in values {
+            let mut batch = Batch::default();
+            batch.put(Space::Parts, b"key".to_vec(), value);
+            history.note_batch(&store, WriteSeq(store.last_write().0 + 1), &batch);
+            store.write(batch);
+            history.end_step(10, 0);
+        }
+        store.crash_keeping(1, 0);
+        history.note_power_cut(0, WriteSeq(1));
+        let disk = DiskView {
+            store: &store,
+            history: &history,
+            incarnation: 1,
+            replaced_us: None,
+            predecessors: &[],
+        };
+        let synced = values.map(|value| disk.has_synced(Space::Parts, b"key", 0, |row| row == value));
+        assert_eq!(synced, [Some(true), Some(false), Some(false)]);
     }
 }

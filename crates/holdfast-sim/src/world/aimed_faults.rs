@@ -9,7 +9,9 @@
 //!   lower limit, and the coordinator must merge copies that end at different keys.
 
 use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::place::Place;
 use holdfast_core::wire::message::{Envelope, Message, Refusal, WritePurpose};
+use holdfast_core::wire::pull_message::PullReply;
 
 use super::{Event, World};
 use crate::coverage::Situation;
@@ -44,6 +46,11 @@ const LOST_PER_MILLE: u64 = 500;
 
 /// Handed-over writes whose load a disk refuses in a seed with slow disks, per mille.
 const LOADS_REFUSED_PER_MILLE: u64 = 500;
+
+/// Whether a key is among the quarter that reaches a hindered refill late.
+fn is_delayed(place: &Place) -> bool {
+    place.row_key().into_iter().fold(0, u8::wrapping_add).is_multiple_of(4)
+}
 
 impl World {
     /// Whether the disk refuses the load with which a handed-over write begins. The write then meets a silent home, a
@@ -94,7 +101,7 @@ impl World {
             && !self.members[member].up_since_us.is_multiple_of(4)
     }
 
-    /// Whether a message is lost because it would bring a hindered refill one of its delayed keys, which are a quarter.
+    /// Whether a message is lost because it would bring a hindered refill one of its delayed keys.
     pub(crate) fn is_kept_from_refill(&self, monitor: &Monitor, [from, to]: [usize; 2], message: &Message) -> bool {
         let (member, place) = match message {
             Message::Write(write) => (to, &write.place),
@@ -103,8 +110,7 @@ impl World {
             } => (from, place),
             _ => return false,
         };
-        let sum = || place.row_key().into_iter().fold(0, u8::wrapping_add);
-        self.is_refill_hindered(monitor, member) && sum().is_multiple_of(4)
+        self.is_refill_hindered(monitor, member) && is_delayed(place)
     }
 
     /// Turns some answers to a hindered refill into refusals. That is faithful, because answering changes no disk.
@@ -114,6 +120,18 @@ impl World {
             && self.load_rng.per_mille(RANGES_REFUSED_PER_MILLE)
         {
             *result = Err(Refusal::Overloaded);
+        }
+    }
+
+    /// Takes from a fetched batch the records that a home must not get yet, as a holder does that cannot read them.
+    pub(crate) fn withhold_records(&self, monitor: &Monitor, to: usize, message: &mut Message) {
+        if let Message::PullReply { reply, .. } = message
+            && let PullReply::Records(fetched) = &mut **reply
+        {
+            let is_hindered = self.is_refill_hindered(monitor, to);
+            let is_withheld = |place| is_hindered && is_delayed(place) || self.is_write_missed(to, place);
+            let kept = fetched.records.iter().filter(|(place, _)| !is_withheld(place));
+            fetched.records = kept.cloned().collect();
         }
     }
 

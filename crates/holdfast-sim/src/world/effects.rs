@@ -202,6 +202,7 @@ impl World {
         self.note_full_witness(monitor, from, &envelope.message);
         self.watch_comparisons(monitor, from, to, &envelope.message);
         self.refuse_range(monitor, to, &mut envelope.message);
+        self.withhold_records(monitor, to, &mut envelope.message);
         self.feign_hints(monitor, from, &mut envelope.message);
         self.check_sent(monitor, from, to, &envelope);
         if matches!(&envelope.message, Message::Write(write) if !write.stands_for.is_empty()) {

@@ -147,6 +147,9 @@ impl World {
             of.has_lost_batches |= kept < unsynced;
             let last_kept = WriteSeq(of.disk.store.last_synced().0 + kept);
             monitor.truth.copies[member].crashed(last_kept);
+            if kept < unsynced {
+                of.disk.past_rows.note_power_cut(of.incarnation, last_kept);
+            }
             let chunks_kept = self.fault_rng.below(4) as usize;
             of.disk.store.crash_keeping(kept as usize, chunks_kept);
             monitor.trace.line(self.now_us, || {

@@ -10,6 +10,7 @@ use holdfast_core::types::bucket::Copies;
 use holdfast_core::types::garbage::GcReply;
 use holdfast_core::types::place::Place;
 use holdfast_core::wire::message::{Message, WritePurpose};
+use holdfast_core::wire::pull_message::PullRequest;
 
 use super::World;
 use super::stretches::Stretch;
@@ -75,10 +76,19 @@ impl World {
 
     /// Whether a message is lost because of [`Self::miss_writes`], or as a handoff in a seed that loses them.
     pub(super) fn is_missed(&self, monitor: &Monitor, to: usize, message: &Message) -> bool {
-        let Message::Write(write) = message else { return false };
-        let is_meant = |missed: &MissedWrites| missed.member == to && missed.covers(&write.place);
-        let is_missed = (self.missed_writes.iter()).any(|missed| is_meant(missed) && self.now_us < missed.until_us);
-        !self.healed && (is_missed || write.purpose == WritePurpose::Handoff && self.loses_handoffs(monitor))
+        let loses_handoffs = !self.healed && self.loses_handoffs(monitor);
+        match message {
+            Message::Write(write) => {
+                self.is_write_missed(to, &write.place) || write.purpose == WritePurpose::Handoff && loses_handoffs
+            }
+            Message::Pull { ask, .. } => loses_handoffs && matches!(**ask, PullRequest::Offer(_)),
+            _ => false,
+        }
+    }
+
+    pub(super) fn is_write_missed(&self, to: usize, place: &Place) -> bool {
+        let is_meant = |missed: &MissedWrites| missed.member == to && missed.covers(place);
+        !self.healed && (self.missed_writes.iter()).any(|missed| is_meant(missed) && self.now_us < missed.until_us)
     }
 
     /// Whether no hint is delivered until the faults end. Its holder then pauses for long, so a collection meets old

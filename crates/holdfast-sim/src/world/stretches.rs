@@ -87,13 +87,15 @@ impl Stretches {
 impl SlowStep {
     fn of(envelope: &Envelope) -> Option<Self> {
         let is_background = DiskClass::of_request(envelope.header.request) == DiskClass::Background;
+        let is_of_layout = matches!(envelope.message, Message::Layout { .. } | Message::LayoutReply { .. });
         Some(match &envelope.message {
             Message::Write(write) => match write.purpose {
                 WritePurpose::Handoff if write.stands_for.is_empty() => Self::Handoff,
                 WritePurpose::Repair if write.stands_for.is_empty() => Self::Repair,
                 _ => Self::Replication,
             },
-            other if Transfer::of(other).is_some() && is_background => Self::Transfer,
+            Message::Pull { .. } | Message::PullReply { .. } => Self::Repair,
+            other if Transfer::of(other).is_some() && is_background && !is_of_layout => Self::Transfer,
             other if matches!(Transfer::of(other), Some(Transfer::Piece(_))) => Self::Replication,
             Message::WriteMultipart { check_open: true, .. } => Self::Replication,
             Message::WriteMultipart { .. } | Message::Read { to_merge: true, .. } => Self::Repair,

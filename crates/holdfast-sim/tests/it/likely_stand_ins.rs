@@ -8,7 +8,7 @@ use holdfast_core::wire::request::Put;
 use crate::hosts::cluster_of;
 use crate::one_key::{must_put, place, settled_roles, sloppy_value};
 use crate::outdated_homes::{get, list, shown, stall_catching_up};
-use crate::small_cluster::{SmallCluster, settings};
+use crate::small_cluster::{SmallCluster, node_at, settings};
 
 /// The members in `away` miss a write, and then return to the reader.
 fn miss_write(cluster: &mut SmallCluster, away: &[usize], writer: usize, reader: usize) {
@@ -259,4 +259,95 @@ fn a_read_sees_a_write_that_is_handed_off_while_it_runs() {
             assert_eq!(shown(cluster.answer()), "new");
         }
     }
+}
+
+/// Two homes miss a write, which the third home and one stand-in hold. Returns the reader, that home and the stand-in.
+fn with_two_holders() -> (SmallCluster, [usize; 3]) {
+    let mut cluster = SmallCluster::new(4);
+    let [a, b, c, d] = settled_roles(&mut cluster).try_into().expect("four members");
+    miss_write(&mut cluster, &[a, b], c, a);
+    stall_catching_up(&mut cluster);
+    [(a, c), (a, d), (b, c), (b, d)]
+        .into_iter()
+        .for_each(|(one, other)| cluster.join(one, other));
+    cluster.pass_ms(3_000);
+    assert_eq!(cluster.nodes[a].0.hint_holders(place("k").partition), [node_at(d)]);
+    (cluster, [a, c, d])
+}
+
+/// One slow holder cannot hide a write by itself. But a read that went on without it would find the third home silent
+/// too, and the holder would hand the write off behind the backs of the other homes.
+#[test]
+fn a_read_waits_for_a_single_slow_holder_before_it_asks_the_homes() {
+    for read in [get(settings(2)), list(settings(2))] {
+        let (mut cluster, [reader, home, holder]) = with_two_holders();
+        cluster.freeze(home);
+        let is_to_holder = move |to, message: &Message| {
+            to == holder && matches!(message, Message::Read { to_merge: false, .. } | Message::List { .. })
+        };
+        cluster.delay(move |_, to, message| is_to_holder(to, message) || matches!(message, Message::Write(_)));
+        cluster.begin(2, reader, read);
+        cluster.pass_whole_ms(900);
+        cluster.delay(move |_, to, message| is_to_holder(to, message));
+        cluster.deliver_delayed();
+        cluster.pass_whole_ms(500);
+        cluster.end_delays();
+        assert_eq!(shown(cluster.answer()), "new");
+    }
+}
+
+/// A read does not wait for a holder that has long been silent. It must still ask that holder, if it returns while the
+/// read waits for a home.
+#[test]
+fn a_read_asks_a_long_silent_holder_that_returns_during_it() {
+    for read in [get(settings(2)), list(settings(2))] {
+        let (mut cluster, [reader, home, holder]) = with_two_holders();
+        cluster.hold(holder, reader);
+        assert_eq!(shown(cluster.ask(reader, get(settings(2)))), "new");
+        cluster.pass_whole_ms(2_500);
+        cluster.freeze(home);
+        cluster.begin(2, reader, read);
+        cluster.pass_whole_ms(1_000);
+        assert!(cluster.answers().is_empty(), "the read still waits for the home");
+        cluster.drop_held(holder, reader);
+        assert_eq!(shown(cluster.answer()), "new");
+    }
+}
+
+/// The holder answers "absent" after the first stage, because it has handed the write to homes that have answered already.
+#[test]
+fn a_get_reads_the_homes_again_after_a_late_holder() {
+    let (mut cluster, [reader, home, holder]) = with_two_holders();
+    cluster.isolate(home);
+    let is_to_holder = move |to, message: &Message| to == holder && matches!(message, Message::Read { .. });
+    let is_from_home = move |from, message: &Message| from != holder && matches!(message, Message::ReadReply { .. });
+    cluster.delay(move |from, to, message| {
+        is_to_holder(to, message) || is_from_home(from, message) || matches!(message, Message::Write(_))
+    });
+    cluster.begin(2, reader, get(settings(2)));
+    cluster.pass_whole_ms(2_500);
+    cluster.delay(move |from, to, message| is_to_holder(to, message) || is_from_home(from, message));
+    cluster.deliver_delayed();
+    cluster.pass_whole_ms(4_000);
+    assert!(cluster.nodes[holder].0.hints().is_empty());
+    cluster.delay(move |from, _, message| is_from_home(from, message));
+    cluster.deliver_delayed();
+    cluster.end_delays();
+    assert_eq!(shown(cluster.answer()), "new");
+}
+
+/// An earlier get has found the holder silent, so this one gives it up before its own two seconds are over.
+#[test]
+fn a_get_asks_a_holder_again_that_became_long_silent_during_it() {
+    let (mut cluster, [reader, home, holder]) = with_two_holders();
+    cluster.hold(holder, reader);
+    cluster.begin(2, reader, get(settings(2)));
+    cluster.pass_whole_ms(1_500);
+    cluster.begin(3, reader, get(settings(2)));
+    cluster.pass_whole_ms(550);
+    assert_eq!(shown(cluster.answer()), "new");
+    cluster.freeze(home);
+    cluster.pass_whole_ms(1_200);
+    cluster.drop_held(holder, reader);
+    assert_eq!(shown(cluster.answer()), "new");
 }

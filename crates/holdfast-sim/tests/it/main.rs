@@ -3,6 +3,7 @@
 
 mod absence;
 mod anti_entropy;
+mod audit_reads;
 mod autopilot;
 mod busy_disks;
 mod chord;

@@ -375,8 +375,9 @@ fn a_round_waits_for_w_homes_once_a_change_of_the_copies_is_cancelled() {
 }
 
 /// The former home held hints for another key, so its outdated row passed for something that the minority had written.
+/// Beside a former home, a minority does not serve even its own write.
 #[test]
-fn a_minority_serves_its_own_write_but_not_the_row_of_a_former_home() {
+fn a_minority_does_not_serve_the_row_of_a_former_home() {
     must_hold((cluster(5, 0, None), ()), |cluster, ()| {
         let partition_of = |name: &str| Place::of(&BUCKET, name, PARTITION_BITS).partition;
         write(cluster, 0, object("k"));
@@ -417,10 +418,7 @@ fn a_minority_serves_its_own_write_but_not_the_row_of_a_former_home() {
         write(cluster, a, hinted);
         for at in [a, d] {
             let answer = cluster.ask(at, Request::Get(own.clone()));
-            assert!(
-                matches!(&answer, Answer::Got(got) if got.record.visible().is_some()),
-                "{answer:?}"
-            );
+            assert!(matches!(answer, Answer::ReadFailed(_)), "{answer:?}");
         }
         write(cluster, b, object("k"));
         matches!(cluster.ask(a, Request::Get(get)), Answer::ReadFailed(_))
@@ -495,7 +493,7 @@ fn a_hint_is_not_served_beside_the_newer_row_of_a_former_home() {
                 };
                 matches!(cluster.ask(f, Request::Get(get)), Answer::Got(got) if got.record.visible().is_some())
             };
-            !is_served(None) && is_served(Some(version)) != is_removed
+            !is_served(None) && !is_served(Some(version))
         });
     }
 }

@@ -38,7 +38,10 @@ fn with_roles(mut cluster: SmallCluster) -> (SmallCluster, [usize; 5]) {
 pub(crate) fn stall_catching_up(cluster: &mut SmallCluster) {
     cluster.delay(|_, _, message| match message {
         Message::Write(write) => write.purpose != WritePurpose::Commit && write.stands_for.is_empty(),
-        other => matches!(other, Message::Compare { .. } | Message::Read { to_merge: true, .. }),
+        other => matches!(
+            other,
+            Message::Compare { .. } | Message::Pull { .. } | Message::Read { to_merge: true, .. }
+        ),
     });
 }
 
@@ -269,6 +272,7 @@ fn a_comparison_whose_repair_has_failed_makes_no_observer() {
         [a, d, e].into_iter().for_each(|node| cluster.isolate(node));
         must_put(cluster, 1, b, sloppy_value("new", 2));
         cluster.isolate(b);
+        cluster.fails_pulls = true;
         cluster.loses = |_, _, message| matches!(message, Message::Write(_) | Message::Read { to_merge: true, .. });
         start(cluster, &[a, d, e], &[c]);
         cluster.stop(c);
@@ -292,6 +296,32 @@ fn a_minority_reads_only_what_it_has_written() {
                 .iter()
                 .all(|at| shown(cluster.ask(*at, get(settings(2)))) == "own")
     });
+}
+
+/// A minority answers from a hint without a proof, so its get must not give up on a slow holder with a newer one.
+#[test]
+fn a_minority_waits_for_every_holder_that_its_survey_has_found() {
+    let (mut cluster, [a, b, c, d, e]) = five_nodes(None);
+    let settings = BucketSettings { r: 1, ..settings(1) };
+    [a, b, c, e].into_iter().for_each(|node| cluster.isolate(node));
+    for (id, at, text) in [(1, d, "old"), (2, e, "new")] {
+        cluster.pass_whole_ms(10);
+        must_put(
+            &mut cluster,
+            id,
+            at,
+            Put {
+                settings,
+                ..sloppy_value(text, 1)
+            },
+        );
+    }
+    cluster.join(d, e);
+    cluster.delay(move |_, to, message| to == e && matches!(message, Message::Read { .. }));
+    cluster.begin(3, d, get(settings));
+    cluster.pass_whole_ms(6_000);
+    cluster.end_delays();
+    assert_eq!(shown(cluster.answer()), "new");
 }
 
 /// The stand-in no longer counted as one, so the get lacked a second answer for the old homes.

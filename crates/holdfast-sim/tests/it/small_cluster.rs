@@ -21,6 +21,7 @@ use holdfast_core::wire::effect::{ClientToken, Effect, Notice};
 use holdfast_core::wire::format::message::encode;
 use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
+use holdfast_core::wire::pull_message::PullReply;
 use holdfast_core::wire::request::{Answer, ClientRequest, Put, PutValue, Request};
 use holdfast_core::wire::salvage::SalvageOutcome;
 use holdfast_sim::hard_disk::{HardDisk, input_of};
@@ -168,6 +169,8 @@ pub(crate) struct SmallCluster {
     pub(crate) asked_for_pieces: Vec<usize>,
     /// Whether all requests for a comparison are lost.
     pub(crate) loses_comparisons: bool,
+    /// Whether holders answer each fetch without records, so that every pull ends in a read repair (rule A3).
+    pub(crate) fails_pulls: bool,
     /// Whether all gossip is lost.
     pub(crate) loses_datagrams: bool,
     /// Bytes of all messages that were delivered. `None`: they are not counted.
@@ -252,6 +255,7 @@ impl SmallCluster {
             held_codings: None,
             asked_for_pieces: Vec::new(),
             loses_comparisons: false,
+            fails_pulls: false,
             loses_datagrams: false,
             sent_bytes: None,
             hard_disks: BTreeMap::new(),
@@ -629,6 +633,15 @@ impl SmallCluster {
         waiting.into_iter().rev().for_each(|loaded| self.feed(at, loaded));
     }
 
+    fn fail_pull(&self, message: &mut Message) {
+        if let Message::PullReply { reply, .. } = message
+            && let PullReply::Records(fetched) = &mut **reply
+            && self.fails_pulls
+        {
+            fetched.records.clear();
+        }
+    }
+
     /// Gives a node an input, and delivers messages until there are none left.
     pub(crate) fn feed(&mut self, at: usize, input: Input) {
         let mut inputs = VecDeque::from([(at, input)]);
@@ -670,7 +683,8 @@ impl SmallCluster {
                         self.delayed.push((at, to.0 as usize - 1, envelope));
                         continue;
                     }
-                    Effect::Send(to, envelope) => {
+                    Effect::Send(to, mut envelope) => {
+                        self.fail_pull(&mut envelope.message);
                         if let Some(held) = self.held.get_mut(&(at, to.0 as usize - 1)) {
                             held.push((node_at(at), envelope));
                             continue;

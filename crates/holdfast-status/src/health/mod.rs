@@ -90,8 +90,9 @@ pub use garbage::space_on_its_way;
 pub(crate) use garbage::{raise_garbage_backlog, raise_refused_deletions};
 pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
 pub(crate) use losses::raise_losses;
+pub(crate) use pieces::piece_facts;
 pub use proposal::RecoveryPlan;
-pub(crate) use report::{DamageReport, MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, VERSION};
+pub(crate) use report::{DamageReport, MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, RecordReport, VERSION};
 pub(crate) use stalled_disk::raise_stalled_disk;
 pub(crate) use unreachable::raise_unreachable;
 

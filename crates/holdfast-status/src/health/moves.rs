@@ -14,13 +14,18 @@ use holdfast_objects::server::MemberStatus;
 
 use super::standard_advice::RUN_RECOVER;
 use super::witness::HOMES_BESIDE_WITNESS;
-use super::{ClusterHealth, FindingKind, HealthFinding, MoveReport};
+use super::{ClusterHealth, FindingKind, HealthFinding, MoveReport, RecordReport};
 use crate::layout_change::{largest_n, member_names};
 use crate::wording::{bytes_text, copies_text, duration_text, join_names, progress_text};
 
 /// A move counts as stuck after this long without progress. It is generous, because a member moves nothing
 /// while it counts the chunks of its disk, which takes minutes.
 pub(super) const STUCK_AFTER_S: u64 = 1_800;
+
+/// The progress weighs a record that moves like so many bytes of chunks: half of the largest body that lies in a record.
+const MOVED_RECORD_BYTES: u128 = 16 << 10;
+/// The same for comparing a record's digest with those of all sources, which goes on after the record has arrived.
+const SCANNED_RECORD_BYTES: u128 = 4 << 10;
 
 impl ClusterHealth<'_> {
     pub(super) fn move_report(&self, member: &MemberStatus) -> Option<MoveReport> {
@@ -46,10 +51,7 @@ impl ClusterHealth<'_> {
         let (left, total) = reports().fold((0_u64, 0_u64), |sum, report| {
             (sum.0 + report.left, sum.1 + report.total)
         });
-        let percent = (left * 100)
-            .checked_div(total)
-            .filter(|_| !busy.is_empty())
-            .map(|part| 100 - part.clamp(1, 100));
+        let percent = self.percent_moved(left, total).filter(|_| !busy.is_empty());
         let stuck = self.why_stuck(&busy);
         let left_s = busy
             .iter()
@@ -76,15 +78,15 @@ impl ClusterHealth<'_> {
             (ChangePhase::Filling, "Waiting for the empty disks to join.".to_owned())
         } else if !busy.is_empty() {
             let what = if left > 0 {
-                format!("has {} to move", bytes_text(left))
+                format!("has {} to move{how_far}", bytes_text(left))
+            } else if self.moving_records().stray > 0 {
+                format!("hands the records over{how_far}")
             } else {
                 "checks the copies".to_owned()
             };
             (
                 ChangePhase::Moving,
-                format!(
-                    "The layout is changing. Step 2 of 2 {what}{how_far}. Some objects may lack a copy until then."
-                ),
+                format!("The layout is changing. Step 2 of 2 {what}. Some objects may lack a copy until then."),
             )
         } else if !awaited.is_empty() {
             (
@@ -118,6 +120,49 @@ impl ClusterHealth<'_> {
             },
             findings,
         )
+    }
+
+    /// How far the present step is, by its records and by the work that is `left` of the members' `total`.
+    fn percent_moved(&self, left: u64, total: u64) -> Option<u64> {
+        let (layout, records) = (self.layout, self.moving_records());
+        let (records_left, records_total) = if layout.is_joint() {
+            (records.wanted.saturating_sub(records.copied), records.wanted)
+        } else {
+            (records.stray, records.stray + records.dropped)
+        };
+        if !layout.is_joint() && records_left == 0 && total == 0 {
+            // The members are still counting their chunks.
+            return None;
+        }
+        let (mut left, mut total) = (u128::from(left), u128::from(total));
+        if layout.is_joint() && !layout.sends_chunks_first() && records_total > 0 {
+            // The members' work is the scan of their sources, which is counted in partitions instead of bytes.
+            let scan_bytes = u128::from(records_total) * SCANNED_RECORD_BYTES;
+            (left, total) = ((left * scan_bytes).checked_div(total).unwrap_or(scan_bytes), scan_bytes);
+        }
+        left += u128::from(records_left) * MOVED_RECORD_BYTES;
+        total += u128::from(records_total) * MOVED_RECORD_BYTES;
+        Some(100 - (left * 100).checked_div(total)?.clamp(1, 100) as u64)
+    }
+
+    /// The sums of the members' reports on records that move. What is wanted is unknown, and so zero, while a source or a
+    /// copying member has not reported.
+    pub(super) fn moving_records(&self) -> RecordReport {
+        let mut sum = RecordReport::default();
+        let mut is_complete = true;
+        for member in self.members_up() {
+            let Some(one) = self.reports.get(&member.id).and_then(|report| report.records) else {
+                is_complete &= self.layout.role(member.id) == Some(MemberRole::Spare);
+                continue;
+            };
+            sum.wanted += one.wanted;
+            sum.copied += one.copied;
+            sum.per_s += one.per_s;
+            sum.stray += one.stray;
+            sum.dropped += one.dropped;
+        }
+        let wanted = if is_complete { sum.wanted } else { 0 };
+        RecordReport { wanted, ..sum }
     }
 
     fn what_changes(&self) -> String {

@@ -1,9 +1,10 @@
 //! Estimates the progress of a member that copies its data back after it lost its disk, and names what it waits for.
 //!
-//! Partitions hold about the same amount of data. So the stores of the other members tell how large
-//! this one will be.
+//! A refill has two stages, each with its own figure. The records are counted. The chunks are estimated: partitions
+//! hold about the same amount of them, so the stores of the other members tell how large this one will be.
 //!
-//! **Weak**: those stores also hold deleted data that is not freed yet, so a refill can end early.
+//! **Weak**: members that copy records at the same time share one figure. The other stores also hold deleted data that
+//! is not freed yet, so the stage of the chunks can end early.
 
 use holdfast_client::types::advice::Advice;
 use holdfast_client::types::cluster::RefillProgress;
@@ -13,14 +14,14 @@ use super::recovery::RECOVER;
 use super::steps::{Revival, Step};
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::layout_change::shares::StorageForm;
-use crate::wording::progress_text;
+use crate::wording::{join_names, progress_text};
 
 impl ClusterHealth<'_> {
     pub(super) fn refill_finding(&self, member: &MemberStatus) -> Option<HealthFinding> {
         self.is_refilling(member).then(|| {
-            let progress = self.refill_progress(member).map_or_else(String::new, |progress| {
-                format!(": {}", progress_text(progress.percent, progress.left_s))
-            });
+            let progress = self
+                .refill_check()
+                .unwrap_or_else(|| how_far(self.refill_progress(member)));
             let cause = match (self.is_rolled_back(member), self.has_disks()) {
                 _ if self.is_last_copy(member) => "was salvaged",
                 (true, _) => "was an old copy or damaged",
@@ -33,6 +34,9 @@ impl ClusterHealth<'_> {
                 member.name,
                 self.members_noun()
             ));
+            if self.is_full(member) {
+                return blocked_by_full_disk(finding, member);
+            }
             HealthFinding {
                 advice: self.past_damaged_blocks(finding.advice),
                 ..finding
@@ -40,12 +44,38 @@ impl ClusterHealth<'_> {
         })
     }
 
+    /// What follows once a refill has as many records as its sources. That takes minutes, and no figure describes it.
+    fn refill_check(&self) -> Option<String> {
+        let records = self.moving_records();
+        let is_down = |member: &&MemberStatus| !member.up && self.layout.is_serving(member.id);
+        let down = Vec::from_iter(
+            self.view
+                .members
+                .iter()
+                .filter(is_down)
+                .map(|member| member.name.as_str()),
+        );
+        let wait = match &down[..] {
+            [] => String::new(),
+            names => format!(", and may have to wait for the return of {}", join_names(names)),
+        };
+        (records.wanted > 0 && records.copied >= records.wanted)
+            .then(|| format!(". It now checks that no record is missing{wait}"))
+    }
+
     /// The finding for a member that has its records back, but not all its chunks (rule E8). It may also have lost
     /// only segment files (rule R2).
     pub(super) fn chunk_refill_finding(&self, member: &MemberStatus) -> HealthFinding {
         let (name, noun) = (&member.name, self.members_noun());
-        let mut finding =
-            FindingKind::Refilling.says(format!("{name} rebuilds its large objects from the other {noun}."));
+        // The estimate cannot tell how much is left of the last percent, or of a few lost segment files.
+        let progress = self.progress_by_size(member).filter(|progress| progress.percent < 99);
+        let progress = how_far(progress);
+        let mut finding = FindingKind::Refilling.says(format!(
+            "{name} rebuilds its large objects from the other {noun}{progress}."
+        ));
+        if self.is_full(member) {
+            return blocked_by_full_disk(finding, member);
+        }
         if let Some((text, needed)) = self.refill_wait(member) {
             let (name, text) = (&needed.name, format!("{} {text}", finding.text));
             if !needed.up {
@@ -120,30 +150,50 @@ impl ClusterHealth<'_> {
         format!("{places} {cause}, and too few other {noun} are intact to refill from.{registry}")
     }
 
+    /// How far a member is with its records. Beside a member that does not count them, the size of the store must do.
     pub(super) fn refill_progress(&self, member: &MemberStatus) -> Option<RefillProgress> {
+        let records = self.is_refilling(member).then(|| self.moving_records())?;
+        progress(records.copied, records.wanted, records.per_s).or_else(|| self.progress_by_size(member))
+    }
+
+    fn progress_by_size(&self, member: &MemberStatus) -> Option<RefillProgress> {
         // The size of a witness's store does not follow from those of the servers, nor theirs from it.
         let has_chunks = |member: &MemberStatus| !self.layout.is_witness(member.id);
-        let own = (self.reports.get(&member.id)).filter(|_| self.is_refilling(member) && has_chunks(member))?;
-        let stored = u128::from(own.stored_bytes?);
+        let own = (self.reports.get(&member.id)).filter(|_| has_chunks(member))?;
         let shares = StorageForm::usual(self.layout, self.buckets).shares(self.layout);
         let share_of = |member: &MemberStatus| shares.get(&member.id).copied().unwrap_or(0.0);
         let (mut bytes, mut share) = (0, 0.0);
-        for (other, report) in self.reporting().filter(|(other, _)| !self.is_refilling(other)) {
+        for (other, report) in self.reporting().filter(|(other, _)| !self.lacks_fragments(other)) {
             if let Some(stored) = report.stored_bytes.filter(|_| has_chunks(other)) {
                 bytes += u128::from(stored);
                 share += share_of(other);
             }
         }
-        let expected = (share > 0.0).then(|| (bytes as f64 * share_of(member) / share).round() as u128)?;
-        let percent = (stored * 100).checked_div(expected)?.min(99) as u64;
-        let left_s = expected
-            .saturating_sub(stored)
-            .checked_div(own.refill_bytes_per_s.into());
-        Some(RefillProgress {
-            percent,
-            left_s: left_s
-                .and_then(|left_s| left_s.try_into().ok())
-                .filter(|_| (1..99).contains(&percent)),
-        })
+        let expected = (share > 0.0).then(|| (bytes as f64 * share_of(member) / share).round() as u64)?;
+        progress(own.stored_bytes?, expected, own.refill_bytes_per_s)
+    }
+}
+
+/// The progress of a refill that has `done` of `total` records or bytes. `None` if there are none.
+fn progress(done: u64, total: u64, per_s: u64) -> Option<RefillProgress> {
+    let percent = (u128::from(done) * 100).checked_div(total.into())?.min(99) as u64;
+    let left_s = total.saturating_sub(done).checked_div(per_s);
+    Some(RefillProgress {
+        percent,
+        left_s: left_s.filter(|_| (1..99).contains(&percent)),
+    })
+}
+
+fn how_far(progress: Option<RefillProgress>) -> String {
+    progress.map_or_else(String::new, |progress| {
+        format!(": {}", progress_text(progress.percent, progress.left_s))
+    })
+}
+
+fn blocked_by_full_disk(finding: HealthFinding, member: &MemberStatus) -> HealthFinding {
+    HealthFinding {
+        text: format!("{} It cannot go on, because {} is full.", finding.text, member.name),
+        advice: Advice::first([Step::MakeRoomOn(member.name.clone())]),
+        ..finding
     }
 }

@@ -122,6 +122,9 @@ pub(crate) struct MemberReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) schedule: Option<ScheduleReport>,
     pub(crate) moves: Option<MoveReport>,
+    /// The member's records that move. Absent while none do, and until they are counted. Release 0.5.0 does not send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) records: Option<RecordReport>,
     /// What is wrong with the member's pieces. Absent while nothing is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pieces: Option<PieceReport>,
@@ -131,11 +134,14 @@ pub(crate) struct MemberReport {
 }
 
 impl MemberReport {
-    /// Shortens a report that is too long for a datagram: it drops comparisons and the drive, cuts a long path and
+    /// Shortens a report that is too long for a datagram: it drops comparisons, the drive and the records, cuts a long path and
     /// details, then the ends of the lists. Returns false if nothing is left to drop.
     pub(crate) fn shorten(&mut self) -> bool {
         let comparison = self.schedule.as_mut().and_then(|schedule| schedule.listed.pop());
         if comparison.is_some() || self.drive.take().is_some() || self.schedule.take().is_some() {
+            return true;
+        }
+        if self.records.take().is_some() {
             return true;
         }
         let longest = self.conditions.values_mut().max_by_key(|one| one.detail.len());
@@ -235,6 +241,20 @@ pub struct MoveReport {
     pub(crate) stalled_s: Option<u64>,
     /// The id of another member that blocks the move.
     pub(crate) waits_for: Option<u64>,
+}
+
+/// A member's part in the records that move. Only the sums over all members mean something.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RecordReport {
+    /// The records that refilling members and new homes must hold, of those for which this member is the first source.
+    pub(crate) wanted: u64,
+    /// The records that this member holds as a refilling member or a new home, and how many it gains in a second.
+    pub(crate) copied: u64,
+    pub(crate) per_s: u64,
+    /// The records that this member still holds as a former home, and those that it has handed over in this layout.
+    pub(crate) stray: u64,
+    pub(crate) dropped: u64,
 }
 
 /// What a member knows to be wrong with its pieces.

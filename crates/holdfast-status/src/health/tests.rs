@@ -6,6 +6,7 @@ mod disks;
 mod drives;
 mod held_space;
 mod pieces;
+mod progress;
 mod recovery;
 mod witness;
 

@@ -5,7 +5,7 @@
 //! cluster.
 //!
 //! One `task` per process does this, with the datagrams of `messages`. `reports` collects the members'
-//! reports, to which `disks`, `master_key`, `move_meter` and `witness` contribute, and
+//! reports, to which `disks`, `master_key`, `move_meter`, `record_meter` and `witness` contribute, and
 //! `event_history` keeps recent events. Without clients the task only records recent events. `top` and
 //! `overview` ask the members for their load, and `maintenance` ends forgotten marks. No other part of the node
 //! depends on this module.
@@ -18,6 +18,7 @@ mod messages;
 mod move_meter;
 mod overview;
 mod piece_meter;
+mod record_meter;
 mod reports;
 mod sizes;
 mod task;

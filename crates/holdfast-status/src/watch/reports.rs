@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use holdfast_core::layout::Layout;
+use holdfast_core::node::HandoverStage;
 use holdfast_core::types::comparison::{ComparisonObstacle, ComparisonState};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
@@ -20,10 +22,12 @@ use super::disks::hash_of;
 use super::messages::WatchMessage;
 use super::move_meter::MoveMeter;
 use super::piece_meter::PieceMeter;
+use super::record_meter::{RecordMeter, count_moving};
 use crate::disk_reading::READ_WITHIN;
 use crate::health::{
-    ClusterHealth, DamageReport, HealthSummary, MemberReport, ScheduleReport, VERSION, clear_recorded_backups,
-    raise_garbage_backlog, raise_losses, raise_refused_deletions, raise_stalled_disk, raise_unreachable,
+    ClusterHealth, DamageReport, HealthSummary, MemberReport, RecordReport, ScheduleReport, VERSION,
+    clear_recorded_backups, piece_facts, raise_garbage_backlog, raise_losses, raise_refused_deletions,
+    raise_stalled_disk, raise_unreachable,
 };
 use crate::layout_change::named_buckets;
 use crate::stats::most_owed;
@@ -62,6 +66,7 @@ pub(super) struct MemberReports {
     size_wanted_at: Option<Instant>,
     moves: MoveMeter,
     pieces: PieceMeter,
+    records: RecordMeter,
 }
 
 impl MemberReports {
@@ -349,6 +354,7 @@ impl WatchState {
             schedule: ScheduleReport::of(comparisons),
             idle_list: hash_of(&self.own_idle_disks()),
             moves: Some(moves),
+            records: self.moving_records(node, view, &layout, progress.0),
             pieces,
             single_copies,
             witness_bytes_per_s: self.witness_bytes_per_s(view),
@@ -384,11 +390,34 @@ impl WatchState {
         }
     }
 
+    /// Counts this node's records while some move. That visits the fingerprints of all of them.
+    fn moving_records(
+        &self,
+        node: &dyn NodeControl,
+        view: &ClusterView,
+        layout: &Layout,
+        stage: HandoverStage,
+    ) -> Option<RecordReport> {
+        let are_moving = layout.is_joint() || stage < HandoverStage::Chunks || has_refilling_member(view);
+        let counted = (node
+            .running()
+            .filter(|_| are_moving)
+            .and_then(NodeRuntime::record_counts))
+        .map(|counts| {
+            let registry = self.backend.cached_registry();
+            count_moving(layout, view, &named_buckets(&registry), &counts)
+        });
+        let meter = &mut self.reports().members.records;
+        meter.read(layout.stamp(), counted, Instant::now())
+    }
+
     /// Whether to measure the store, which visits every segment file: only for a preview, and while a member refills.
     fn is_size_wanted(&self, view: &ClusterView) -> bool {
         let wanted_at = self.reports().members.size_wanted_at;
-        let is_filling = |member: &MemberStatus| member.up && view.trust_of(member) == Some(Trust::Filling);
-        wanted_at.is_some_and(|at| at.elapsed() < SIZE_WANTED_FOR) || view.members.iter().any(is_filling)
+        let lacks_pieces = |member: &MemberStatus| member.up && piece_facts(member).is_refilling;
+        wanted_at.is_some_and(|at| at.elapsed() < SIZE_WANTED_FOR)
+            || has_refilling_member(view)
+            || view.members.iter().any(lacks_pieces)
     }
 
     /// The size of this node's store and its growth per second, if they are wanted.
@@ -406,6 +435,11 @@ impl WatchState {
         let growth = bytes.saturating_sub(before).checked_div((at - since).as_secs());
         Some((bytes, growth.unwrap_or(0)))
     }
+}
+
+fn has_refilling_member(view: &ClusterView) -> bool {
+    let is_filling = |member: &MemberStatus| member.up && view.trust_of(member) == Some(Trust::Filling);
+    view.members.iter().any(is_filling)
 }
 
 /// Identifies a file system by a hash of its device and of the running kernel. Without Linux's boot id, equal devices

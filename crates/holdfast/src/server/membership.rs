@@ -76,7 +76,8 @@ pub async fn end(was_drained: bool, signals: &mut Signals) -> Result<(), Failure
     if was_drained {
         info!(
             "this node has handed over all its data, and has left the cluster. Disable its service, and erase its data \
-             directory, which holds the cluster's keys"
+             directory, which holds the cluster's keys. Keep it if this log names a bucket that a majority of the \
+             nodes does not know, and you want that bucket's objects back"
         );
     } else if is_container {
         error!(advice = removed_advice().text(), "{removed}");

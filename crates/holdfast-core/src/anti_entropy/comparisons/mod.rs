@@ -83,6 +83,10 @@ impl Comparisons {
     fn catch_up_with(&self, member: NodeId) -> CatchUp {
         self.catch_up.get(&member).copied().unwrap_or_default()
     }
+
+    fn catch_up_mut(&mut self, member: NodeId) -> &mut CatchUp {
+        self.catch_up.entry(member).or_default()
+    }
 }
 
 impl AntiEntropyStep<'_> {

@@ -107,12 +107,7 @@ impl AntiEntropyStep<'_> {
     /// Makes this node an observer of the member (rule Q6), if the comparison began after the last absence of either.
     fn prove_records_caught_up(&mut self, outcome: &Outcome, served: &[ComparisonReason]) {
         if served.contains(&ComparisonReason::CatchUp) {
-            let catch_up = self
-                .anti_entropy
-                .comparisons
-                .catch_up
-                .entry(outcome.member)
-                .or_default();
+            let catch_up = self.anti_entropy.comparisons.catch_up_mut(outcome.member);
             (catch_up.has_compared_records, catch_up.has_equal_records) = (true, outcome.has_equal_records());
             if catch_up.has_equal_records {
                 self.io_mut().membership.observer.records_compared(outcome.member);
@@ -165,12 +160,7 @@ impl AntiEntropyStep<'_> {
     }
 
     fn prove_chunks_caught_up(&mut self, outcome: &Outcome, served: &[ComparisonReason]) {
-        let catch_up = self
-            .anti_entropy
-            .comparisons
-            .catch_up
-            .entry(outcome.member)
-            .or_default();
+        let catch_up = self.anti_entropy.comparisons.catch_up_mut(outcome.member);
         catch_up.has_sent_chunks |=
             served.contains(&ComparisonReason::CatchUp) && outcome.coverage != Coverage::Partial;
         if outcome.coverage == Coverage::Complete {

@@ -8,7 +8,8 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::comparison::ComparedData::{Chunks, Records};
 use crate::types::comparison::ComparisonReason::{
-    CatchUp, DamagedTable, IncompleteRegistry, MemberRefill, OwnRefill, RepairOnDemand, ThirdRefill, UnreadableChunks,
+    CatchUp, DamagedRange, DamagedTable, IncompleteRegistry, MemberRefill, OwnRefill, RepairOnDemand, ThirdRefill,
+    UnreadableChunks,
 };
 use crate::types::comparison::{ComparisonObstacle, WantedComparison};
 use crate::types::ids::NodeId;
@@ -23,6 +24,7 @@ impl AntiEntropyStep<'_> {
             (Records, OwnRefill, self.disk().trust().is_to_fill_from(member)),
             (Records, IncompleteRegistry, self.buckets().may_lack_rows()),
             (Records, DamagedTable, state.lasting.awaits_comparison(member)),
+            (Records, DamagedRange, self.has_repairable_range()),
             (Records, RepairOnDemand, state.repair.awaits(member, Records)),
             (Chunks, CatchUp, !catch_up.has_sent_chunks),
             // The report of a comparison is not acknowledged, so it is repeated until the refill has ended.

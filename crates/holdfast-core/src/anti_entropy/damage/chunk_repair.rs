@@ -154,6 +154,12 @@ impl ChunkRepairOp {
     /// Repairs a piece that may be sound, such as one whose read has met an I/O error, which a bad sector gives every
     /// time. A chunk's only copy is skipped, because its repair could never end.
     pub(crate) fn spawn_for_suspect(step: &mut AntiEntropyStep<'_>, id: PieceId) {
+        // Only parity is suspected without a failed read. Any other piece may have been read or rewritten since this
+        // request was sent, and would count as corrupt because its I/O error is forgotten.
+        let pieces = step.chunks().pieces();
+        if !id.piece.is_parity() && !pieces.is_doubted(id) && !pieces.is_damaged(id) {
+            return;
+        }
         let stored = step.chunks().stored(id.partition, id.chunk);
         let is_only_copy = matches!(stored, Ok(Some(chunk)) if !may_have_other_home(step, &chunk.header));
         if !is_only_copy || id.piece != Piece::Copy || step.chunks().pieces().is_damaged(id) {
@@ -298,10 +304,6 @@ impl Operation<AntiEntropyLayer> for ChunkRepairOp {
 
     fn disk_class(&self) -> DiskClass {
         DiskClass::Background
-    }
-
-    fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        self.timer(step)
     }
 
     fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {

@@ -148,6 +148,11 @@ impl AntiEntropyStep<'_> {
         self.anti_entropy.damage.note_key(place);
     }
 
+    /// Whether a range of rows is damaged that comparisons can repair. They cannot remove a damaged block (rule R3).
+    pub(crate) fn has_repairable_range(&self) -> bool {
+        !self.anti_entropy.damage.is_lasting && self.fingerprints().damaged_ranges_count() > 0
+    }
+
     /// Notes that a scrub begins at the first row. If an early scrub is due, this one counts as it, and the separate
     /// scrub of the Paxos registers starts too.
     pub(crate) fn whole_scrub_begun(&mut self) {

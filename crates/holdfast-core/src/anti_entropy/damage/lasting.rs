@@ -8,7 +8,8 @@
 //! together with all members that are damaged or refilling. A member gossips its damage for [`WAIT_MS`] first, so members
 //! that act at once have counted each other.
 //!
-//! **Weak**: if more members are damaged than the budget covers, they wait for an operator.
+//! **Weak**: if more members are damaged than the budget covers, they wait for an operator. Gossip does not say whether
+//! a member that refills its pieces has lost hints or rows too, so a hidden copy can be the last one (decision 115).
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

@@ -40,7 +40,7 @@ use crate::types::repair::RepairStage;
 use crate::types::scrub::ScrubReport;
 use crate::types::storage::{Batch, ChunkHeader, ReadError, ScrubFindings, ScrubPosition, ScrubRequest, Space};
 use crate::wire::load::{KeyRows, Load};
-use crate::wire::message::{Message, OpId};
+use crate::wire::message::OpId;
 use crate::wire::operation::{Operation, OperationEvent, Progress};
 use crate::wire::request::WantedBodies;
 
@@ -464,10 +464,6 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
 
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         self.work(step)
-    }
-
-    fn reply(&mut self, step: &mut AntiEntropyStep<'_>, _: NodeId, _: Message) -> Progress {
-        Progress::Until(step.now().after_ms(PAUSE_MS))
     }
 
     /// Counts the suspect chunk if it is damaged. The handler of the disk's answer has already begun its repair, unless

@@ -128,8 +128,8 @@ impl Operation<AntiEntropyLayer> for UploadRepairOp {
         self.finish(step)
     }
 
-    fn layout_changed(&mut self, step: &mut AntiEntropyStep<'_>) -> Option<Progress> {
-        Some(self.finish(step))
+    fn layout_changed(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        self.finish(step)
     }
 
     fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, _: NodeId) -> Progress {

@@ -31,7 +31,7 @@ use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::repair::{Portion, RepairOfMemberState as State, RepairStage};
 use crate::types::storage::Space;
 use crate::wire::load::Load;
-use crate::wire::message::{Message, OpId};
+use crate::wire::message::OpId;
 use crate::wire::operation::{Operation, Progress};
 
 /// The time between two polls of the progress of a repair on demand, in milliseconds.
@@ -332,14 +332,6 @@ fn retry_failed(step: &mut AntiEntropyStep<'_>) -> bool {
 impl Operation<AntiEntropyLayer> for RepairAllOp {
     fn id(&self) -> OpId {
         self.id
-    }
-
-    fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        self.work(step)
-    }
-
-    fn reply(&mut self, step: &mut AntiEntropyStep<'_>, _: NodeId, _: Message) -> Progress {
-        poll_later(step)
     }
 
     fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {

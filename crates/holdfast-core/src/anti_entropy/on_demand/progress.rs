@@ -345,7 +345,7 @@ impl RepairProgress {
         }
     }
 
-    /// Counts rows of uploads that were fetched from another member.
+    /// Counts records and rows of uploads that this node or a member has fetched from the other.
     pub(crate) const fn note_fetched(&mut self, count: u64) {
         if self.is_running() {
             self.report.healed.records += count;

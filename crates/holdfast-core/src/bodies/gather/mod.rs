@@ -19,7 +19,7 @@ use bytes::Bytes;
 use core::ops::Range;
 
 use crate::bodies::gather::plan::{Fetch, Plan, Planner};
-use crate::bodies::gather::survey::Survey;
+use crate::bodies::gather::survey::PieceSurvey;
 use crate::bodies::hedge::{is_avoided, measure, try_hedge};
 use crate::bodies::placement::are_pieces_moving;
 use crate::replica::parts::{Parts, ReplicaStep};
@@ -100,7 +100,7 @@ pub(super) struct Gather {
     slow: Vec<NodeId>,
     hedges: u32,
     reads: Vec<SentRead>,
-    survey: Survey,
+    survey: PieceSurvey,
     /// The set of fetched fragments from which the erasure codec is assembling the wanted range.
     assembling: Option<Plan>,
     mismatched: Vec<Vec<(NodeId, Piece)>>,
@@ -125,7 +125,7 @@ impl Gather {
             has_met_damage: false,
             hedges: 0,
             reads: Vec::new(),
-            survey: Survey::default(),
+            survey: PieceSurvey::default(),
             assembling: None,
             mismatched: Vec::new(),
         }

@@ -38,7 +38,7 @@ pub(crate) enum GatherFault {
 }
 
 #[derive(Default)]
-pub(super) struct Survey {
+pub(super) struct PieceSurvey {
     /// The request id that all survey requests and reads of pieces carry in their header.
     pub(super) request: RequestId,
     /// The number of the survey's current pass, or 0 before the first.
@@ -60,7 +60,7 @@ pub(super) struct Survey {
     pub(super) wake_us: Option<u64>,
 }
 
-impl Survey {
+impl PieceSurvey {
     pub(super) const fn has_begun(&self) -> bool {
         self.pass > 0
     }

@@ -4,7 +4,7 @@
 //!
 //! 1. Each home is asked which pieces it can confirm.
 //! 2. It is asked to make the others, within a window that adapts to its answers.
-//! 3. If a chunk turns out to be short or unreadable, the homes of its key are asked whether they name it.
+//! 3. If a chunk turns out to be short, the homes of its key are asked whether they name it.
 //! 4. The strays that all homes have confirmed are dropped. `offer.rs` decides that.
 //!
 //! **Invariant**: all confirmations are given under one stamp. So the owner must drop this when the layout changes.
@@ -235,11 +235,6 @@ impl PieceHandover {
             self.offers.iter_mut().for_each(|offer| offer.choose_counter(step));
         }
         if self.stage == Stage::Make && (self.scope == Scope::Count || self.has_made_all(step)) {
-            // Mark unreadable chunks as lacking pieces only now, or the other homes would not have tried a rebuild.
-            for offer in self.offers.iter_mut().filter(|offer| offer.is_unreadable) {
-                offer.is_unreadable = offer.shortage.is_none();
-                offer.shortage = Some(Shortage::Unexplained);
-            }
             self.outcome.has_given_up = matches!(self.scope, Scope::Home(home) if self.silent.contains(&home));
             let asked = self.short_parts(step).into_iter();
             self.awaited = asked.flat_map(|(place, _)| step.buckets().homes_of(&place)).collect();
@@ -404,12 +399,7 @@ impl PieceHandover {
                 (offer.shortage, offer.is_out_of_reach) = (Some(Shortage::Unexplained), true);
                 HomeState::Unknown
             }
-            // A retry cannot mend fragments that do not fit together, but a leaving member must not abandon them. An
-            // I/O error may end, and an upload may yet name the chunk, so that never excuses it.
-            MakeOutcome::Refused(Refusal::Damaged) if !offer.is_plain && step.layout().is_serving(step.me()) => {
-                offer.is_unreadable = true;
-                HomeState::Unknown
-            }
+            // An unreadable chunk is never excused: the fault may be the home's, and an upload may yet name the chunk.
             MakeOutcome::Refused(_) => HomeState::Unknown,
         };
         if matches!(home.state, HomeState::Confirmed(_) | HomeState::Holds) {
@@ -452,10 +442,6 @@ impl PieceHandover {
             if offer.is_out_of_reach {
                 // An unreachable chunk is never dropped or abandoned here, so a majority of the key's homes will do.
                 let is_unnamed = offer.shortage != Some(Shortage::Named) && 2 * silent_count < asked.len().max(1);
-                offer.shortage = is_unnamed.then_some(Shortage::Unnamed);
-            } else if offer.is_unreadable {
-                // Never treat an unreadable chunk as abandoned garbage, because it may become readable again.
-                let is_unnamed = offer.shortage != Some(Shortage::Named) && silent_count == 0;
                 offer.shortage = is_unnamed.then_some(Shortage::Unnamed);
             } else if offer.shortage == Some(Shortage::Named) {
                 step.chunks_mut().pieces_mut().stats.short_chunks += 1;

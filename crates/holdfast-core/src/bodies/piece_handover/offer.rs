@@ -52,8 +52,6 @@ pub(super) struct Offer {
     pub(super) shortage: Option<Shortage>,
     /// The chunk's missing pieces may still exist, because some members are away.
     pub(super) is_out_of_reach: bool,
-    /// The chunk may not be lost: enough of its pieces exist, but they do not fit together.
-    pub(super) is_unreadable: bool,
     /// The chunk has nothing to do with erasure codes: its homes keep copies, and this disk has no fragment of it.
     pub(super) is_plain: bool,
     /// A handover offers a plain copy that this disk keeps: as its home, or because a joint layout may be cancelled.
@@ -93,7 +91,6 @@ impl Offer {
             homes: placement.pieces().filter_map(home).collect(),
             shortage: None,
             is_out_of_reach: false,
-            is_unreadable: false,
             is_plain,
             is_kept: is_plain && is_handover && (is_joint || placement.is_home(step.me())),
             is_counted: false,

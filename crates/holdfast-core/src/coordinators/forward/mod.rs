@@ -71,6 +71,12 @@ impl ForwardOp {
         self
     }
 
+    /// Lets this node coordinate a step of an upload if no other home begins it.
+    pub(crate) const fn or_here(mut self) -> Self {
+        self.may_stand_in = true;
+        self
+    }
+
     /// Records that earlier attempts, on this node too, may have begun the write with ticks up to `up_to`.
     pub(crate) fn after_earlier_attempts(mut self, may_have_begun: bool, up_to: Tick) -> Self {
         self.attempt = self.attempt.after_earlier_attempts(may_have_begun, up_to);
@@ -175,7 +181,12 @@ impl ForwardOp {
     fn stand_in(&self, step: &mut CoordinatorStep<'_>, may_have_begun: bool) -> Progress {
         let mut request = self.request.clone();
         request.deadline_ms = self.left_ms(step);
-        if let Some(incoming) = IncomingPut::of(self.origin, request, self.content_ms) {
+        if matches!(request.what, Request::Upload(_)) {
+            if self.attempt.granted_up_to() != Tick(0) {
+                return self.fail(step, true, WriteFault::TimedOut { needed: 1, synced: 0 });
+            }
+            step.begin_upload(self.origin, request);
+        } else if let Some(incoming) = IncomingPut::of(self.origin, request, self.content_ms) {
             step.begin_put(IncomingPut {
                 may_have_begun,
                 granted_up_to: self.attempt.granted_up_to(),
@@ -248,6 +259,7 @@ impl Operation<CoordinatorLayer> for ForwardOp {
     ) -> Progress {
         if self.attempt.go_ahead_requested(step.now(), by, up_to) {
             step.send(by, Message::GoAheadGrant { op: go_ahead, up_to }, About::default());
+            self.origin.renew_go_ahead(step, self.id);
         }
         self.wait()
     }

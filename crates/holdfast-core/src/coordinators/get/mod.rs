@@ -2,7 +2,7 @@
 //!
 //! This node's own copy counts if this node is a home. The other homes get its digest, so that an equal copy, which is
 //! the usual case, costs a few dozen bytes. Nodes that hold hints for the partition are asked as well, but do not count
-//! among the R (`hint_holders.rs`). They are asked before the homes (`handoffs.rs`).
+//! among the R (`hint_holders.rs`). They are asked before the homes (`stages.rs`).
 //!
 //! The local copy is loaded first. If this node's disk is slow, other homes are asked instead, as for any slow home.
 //!
@@ -10,10 +10,9 @@
 //! error or a damaged copy is never *not found*.
 
 mod bodies;
-mod handoffs;
 mod own;
-mod patience;
 mod proof;
+mod stages;
 mod versions;
 
 use alloc::boxed::Box;
@@ -21,14 +20,14 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::anti_entropy::read_repair::ReadRepairOp;
+use crate::coordinators::get::stages::Stage;
 use crate::coordinators::get::versions::VersionsAsked;
 use crate::coordinators::half::read_tally;
-use crate::coordinators::hint_holders::{HintHolders, likely_holders};
+use crate::coordinators::hint_holders::{HintHolders, is_in_doubt, patience_ends_us};
 use crate::coordinators::survey::HintSurvey;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
-use crate::replica::rows::held::Held;
 use crate::replica::serve::repair_own_copy;
 use crate::replica::step::{About, Step};
 use crate::stand_ins::StandIns;
@@ -73,7 +72,8 @@ pub(crate) struct GetOp {
     own_digest: Option<Digest>,
     own: Option<Record>,
     begun_us: u64,
-    /// When the get first sent requests to other nodes.
+    stage: Stage,
+    /// When the get asked the holders of hints, or in its second stage the other homes.
     asked_us: u64,
     deadline_us: u64,
     refusal: Option<Refusal>,
@@ -83,35 +83,16 @@ pub(crate) struct GetOp {
     asked_for_all: bool,
     /// Whether this node's copy is excluded from the read quorum. See [`Self::without_own_copy`].
     skips_own: bool,
-    /// Set if this node holds hints for the partition, but abstains or cannot read the hint for this key.
-    lacks_own_hint: bool,
-    /// Whether the get is waiting for this node's disk to load the key's copy or its hint.
-    loading: Option<OwnRead>,
-    /// Whether the get has begun to query other nodes. It first gives the local copy some time to load.
-    asks_others: bool,
     /// The state of the search for the current version. `None` if the get reads one known record.
     versions: Option<VersionsAsked>,
     /// Whether the get reads the local copy by a message to this node, so that it waits for rounds again (rule C5).
     asks_itself: bool,
     /// Whether the get queries all homes, because R homes may all have missed a write.
-    asks_all_homes: bool,
-    /// Whether the get queries likely stand-ins, because a home had just returned when it began.
-    asks_likely_stand_ins: bool,
+    is_in_doubt: bool,
     /// The members' reports about their hints. Set only if the get could not reach R homes (rule Q6).
     survey: Option<Box<HintSurvey>>,
     /// The writes that the get had seen in replies before it surveyed the members for hints.
     shown_before_survey: Context,
-    /// Whether the get delays its requests to the homes until the hint holders have answered.
-    defers_homes: bool,
-    /// Whether a hint holder has answered since the homes were queried, so that their replies may predate its handoff.
-    has_late_holder: bool,
-}
-
-/// What a get reads from this node's disk: a home's copy of the key, or a stand-in's hint.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum OwnRead {
-    Copy,
-    Hint,
 }
 
 impl GetOp {
@@ -136,23 +117,18 @@ impl GetOp {
             own_digest: None,
             own: None,
             begun_us: step.now().mono_us,
+            stage: Stage::Holders,
             asked_us: step.now().mono_us,
             deadline_us: step.now().after_ms(u64::from(deadline_ms)),
             refusal: None,
             hedges: 0,
             asked_for_all: false,
             skips_own: false,
-            lacks_own_hint: false,
-            loading: None,
-            asks_others: false,
             versions: seeks_current.then(VersionsAsked::default),
             asks_itself: false,
-            asks_all_homes: false,
-            asks_likely_stand_ins: false,
+            is_in_doubt: false,
             survey: None,
             shown_before_survey: Context::new(),
-            defers_homes: false,
-            has_late_holder: false,
         }
     }
 
@@ -163,51 +139,36 @@ impl GetOp {
 
     fn begin(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.begun_us = step.now().mono_us;
-        (self.loading, self.asks_others, self.has_late_holder) = (None, false, false);
         if self.survey.is_some() {
             // Look up the homes again, because the layout may have changed during the survey of hints.
             self.tally = read_tally(step, self.place.partition, &self.settings);
             self.holders = self.surveyed_holders(step);
-            return self.ask_holders_first(step);
+        } else {
+            self.is_in_doubt = is_in_doubt(step, &self.settings, self.place.partition);
+            self.holders = HintHolders::of(step, &self.settings, self.place.partition);
         }
-        self.holders = HintHolders::of(step, self.place.partition, self.settings.copies());
-        let likely = likely_holders(step, &self.settings, self.place.partition);
-        self.asks_all_homes = !likely.is_empty();
-        self.asks_likely_stand_ins = self.has_stand_in(step, &likely);
-        for node in likely {
-            if node != step.me() && self.tally.get(node).is_none() {
-                self.holders.guess(node);
-            }
-        }
-        self.ask_holders_first(step)
+        self.ask_holders(step)
     }
 
-    fn read_own_hint_and_homes(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        (self.defers_homes, self.begun_us) = (false, step.now().mono_us);
-        if self.tally.get(step.me()).is_none()
-            && step.hints().index().are_of(self.place.partition)
-            && !step.is_planted(Planted::OwnHintUnread)
-        {
-            self.load_own(step, OwnRead::Hint);
-        }
-        self.read_homes(step)
-    }
-
+    /// Begins the second stage, with this node's own copy if that counts.
     fn read_homes(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let me = step.me();
+        (self.begun_us, self.hedges) = (step.now().mono_us, 0);
         if self.tally.get(me).is_some() {
             if self.skips_own || self.abstains(step) {
                 self.tally.set(me, Vote::Down);
             } else if !self.asks_itself {
+                self.stage = Stage::OwnCopy;
                 self.tally.set(me, Vote::Asked);
-                self.load_own(step, OwnRead::Copy);
+                let load = match self.versions_read() {
+                    Some(read) => read.load(),
+                    None => Load::key(&self.place, KeyRows::read(self.wanted)),
+                };
+                step.load_for(self.id, load);
+                return self.next_wake(step);
             }
         }
-        if self.loading.is_some() {
-            self.next_wake(step)
-        } else {
-            self.ask_others(step)
-        }
+        self.ask_others(step)
     }
 
     fn abstains(&self, step: &CoordinatorStep<'_>) -> bool {
@@ -215,31 +176,9 @@ impl GetOp {
         step.disk().refuse_if_abstaining(partition, bucket).is_err()
     }
 
-    fn load_own(&mut self, step: &mut CoordinatorStep<'_>, own: OwnRead) {
-        if self.loading.replace(own).is_none() {
-            let held = if own == OwnRead::Copy {
-                Held::AsHome
-            } else {
-                Held::AsStandIn
-            };
-            let load = match self.versions_read(held) {
-                Some(read) => read.load(),
-                None => Load::key(&self.place, KeyRows::read(self.wanted)),
-            };
-            step.load_for(self.id, load);
-        }
-    }
-
     fn ask_others(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        (self.asks_others, self.asked_us) = (true, step.now().mono_us);
-        self.ask_holders(step);
+        (self.stage, self.asked_us) = (Stage::Homes, step.now().mono_us);
         self.judge(step)
-    }
-
-    fn ask_holders(&self, step: &mut CoordinatorStep<'_>) {
-        for node in self.holders.asked() {
-            self.ask(step, *node);
-        }
     }
 
     fn add_copy(&mut self, node: NodeId, record: Option<Record>) {
@@ -255,7 +194,7 @@ impl GetOp {
         if !self.settings.sloppy || self.tally.verdict() != QuorumState::Unreachable {
             return;
         }
-        let (me, partition) = (step.me(), self.place.partition);
+        let partition = self.place.partition;
         // Exclude failed stand-ins, or they would replace each other until the deadline, with ever more messages.
         for (_, failed) in self.tally.stand_ins(Vote::No).chain(self.tally.stand_ins(Vote::Down)) {
             self.stand_ins.exclude(failed);
@@ -270,11 +209,7 @@ impl GetOp {
         self.tally.seat_homes_of_other_set();
         stand_ins.dedup();
         for node in stand_ins {
-            if node == me {
-                self.load_own(step, OwnRead::Hint);
-            } else {
-                self.ask(step, node);
-            }
+            self.ask(step, node);
         }
     }
 
@@ -331,24 +266,16 @@ impl GetOp {
     }
 
     fn judge(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        if self.defers_homes && self.holders.asked().is_empty() {
-            return self.read_own_hint_and_homes(step);
+        match self.stage {
+            Stage::Holders if self.holders.pending().is_empty() => return self.read_homes(step),
+            Stage::Holders | Stage::OwnCopy => return self.next_wake(step),
+            Stage::Homes => {}
         }
-        if !self.asks_others {
-            return self.next_wake(step);
-        }
-        self.ask_needed(
-            step,
-            if self.asks_all_homes {
-                self.tally.homes().len()
-            } else {
-                0
-            },
-        );
+        self.ask_needed(step, if self.is_in_doubt { self.tally.homes().len() } else { 0 });
         self.ask_stand_ins(step);
         match self.tally.verdict_homes_first() {
             QuorumState::Pending => self.next_wake(step),
-            QuorumState::Met if self.waits_for_holders(step) => self.next_wake(step),
+            QuorumState::Met if self.waits_for_homes(step) => self.next_wake(step),
             QuorumState::Met => self.finish(step),
             QuorumState::Unreachable => self.fail(step, self.unreachable_fault()),
         }
@@ -366,7 +293,9 @@ impl GetOp {
     fn next_wake(&self, step: &CoordinatorStep<'_>) -> Progress {
         // Back off exponentially, because a frozen node finds every retry queued when it resumes.
         let wait_us = (hedge_us(step) << self.hedges.min(8)).min(RESEND_MS * 1_000);
-        Progress::Until(step.now().after_us(wait_us).min(self.deadline_us))
+        let patience_us = patience_ends_us(self.asked_us, self.deadline_us);
+        let is_patient = self.is_in_doubt && step.now().mono_us < patience_us;
+        Progress::Until((step.now().after_us(wait_us)).min(if is_patient { patience_us } else { self.deadline_us }))
     }
 
     /// Merges the records and answers the client. Repeats the read if the merged record needs a body that no node sent.
@@ -374,11 +303,8 @@ impl GetOp {
         if self.needs_survey(step) {
             return self.begin_survey(step);
         }
-        if self.has_missed_a_return(step) {
+        if self.survey.is_none() && self.holders.are_outdated(step, &self.settings, self.place.partition) {
             return self.begin_again(step);
-        }
-        if self.must_reread_homes() {
-            return self.reread_homes(step);
         }
         let Some(version) = self.choose_version(step) else {
             self.asks_itself = self.settings.strict;
@@ -413,8 +339,6 @@ impl GetOp {
                     .map_or_else(Context::new, |record| record.context().clone()),
             )
         });
-        let mut holders_unheard = self.holders.unheard();
-        holders_unheard.extend((self.loading == Some(OwnRead::Hint)).then(|| step.me()));
         if let Some(asked) = &self.versions {
             self.bodies.retain(|(dot, _)| merged.find(*dot).is_some());
             if self.settings.has_source()
@@ -432,7 +356,7 @@ impl GetOp {
             preference_list: self.tally.homes().collect(),
             down: self.tally.with(Vote::Down).collect(),
             stand_ins: self.tally.stand_ins(Vote::Yes).map(|(_, node)| node).collect(),
-            holders_unheard,
+            holders_unheard: self.holders.unheard(),
         };
         self.origin.answer(step, Answer::Got(got));
         Progress::Done
@@ -446,10 +370,19 @@ impl GetOp {
         homes.any(|(_, record)| record != first)
     }
 
-    fn begin_again(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+    /// Discards the replies of the homes, also those that are still on their way.
+    fn forget_homes(&mut self, step: &mut CoordinatorStep<'_>) {
         (self.id, self.own, self.own_digest) = (step.new_op(), None, None);
         self.tally = read_tally(step, self.place.partition, &self.settings);
         self.stand_ins = StandIns::default();
+        self.copies.retain(|(node, _)| self.tally.get(*node).is_none());
+        if let Some(asked) = &mut self.versions {
+            asked.answers.retain(|(node, _)| self.tally.get(*node).is_none());
+        }
+    }
+
+    fn begin_again(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.forget_homes(step);
         self.copies.clear();
         self.bodies.clear();
         self.versions.iter_mut().for_each(|asked| asked.answers.clear());
@@ -468,20 +401,15 @@ impl GetOp {
             }
             Ok(ReadResult::Recalled(_)) => return self.note(step, from, Err(Refusal::Malformed)),
             // A home that abstains may have lost writes, so it counts as down (rule S2).
-            Err(Refusal::Abstains) => {
-                self.tally.set(from, Vote::Down);
-                return self.holders.note_reply(from, false);
-            }
+            Err(Refusal::Abstains) => return self.tally.set(from, Vote::Down),
             Err(refusal) => {
-                if self.tally.get(from).is_some() {
+                if self.tally.get(from).is_some() || from == step.me() {
                     self.refusal = Some(refusal);
                 }
-                self.tally.set(from, Vote::No);
-                return self.holders.note_reply(from, false);
+                return self.tally.set(from, Vote::No);
             }
         }
         step.measure(DiskWork::RecordRead, from, self.asked_us);
-        self.holders.note_reply(from, true);
         self.tally.set(from, Vote::Yes);
         let took_us = step.now().mono_us.saturating_sub(self.begun_us);
         step.coordinators.read_latency_us = (step.coordinators.read_latency_us * 15 + took_us) / 16;
@@ -499,30 +427,33 @@ impl Operation<CoordinatorLayer> for GetOp {
 
     fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
         if let Message::ReadReply { result, .. } = message {
-            self.has_late_holder |= !self.defers_homes && result.is_ok() && self.holders.asked().contains(&from);
+            let has_answered = !matches!(result, Err(_) | Ok(ReadResult::Recalled(_)));
+            let is_late = has_answered && self.stage != Stage::Holders && self.holders.pending().contains(&from);
+            self.holders.note_reply(from, has_answered);
             self.note(step, from, result);
+            if is_late {
+                self.forget_homes(step);
+                // The replies of further late holders would find the old id, so they are asked again.
+                self.holders.pending().iter().for_each(|node| self.ask(step, *node));
+                return self.read_homes(step);
+            }
         }
         self.judge(step)
     }
 
-    fn reply_expired(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId) -> Option<Progress> {
-        self.fail_for_expired_hint(step, from)
+    fn reply_expired(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId) -> Progress {
+        self.fail_for_expired_hint(step, from).unwrap_or(Progress::Unchanged)
     }
 
     fn own_loaded(&mut self, step: &mut CoordinatorStep<'_>, result: Result<(), ReadError>) -> Progress {
         if result.is_ok() {
             step.measure(DiskWork::RecordRead, step.me(), self.begun_us);
         }
-        match (self.loading.take(), result) {
-            (_, Err(error)) => self.note_own(step.me(), Err(error)),
-            (Some(OwnRead::Copy), Ok(())) => self.read_own_copy(step),
-            (Some(OwnRead::Hint), Ok(())) => {
-                self.has_late_holder |= self.asks_others;
-                self.read_own_hint(step);
-            }
-            (None, Ok(())) => {}
+        match result {
+            Ok(()) => self.read_own_copy(step),
+            Err(error) => self.note_own(step.me(), Err(error)),
         }
-        if self.asks_others {
+        if self.stage == Stage::Homes {
             self.judge(step)
         } else {
             self.ask_others(step)
@@ -536,22 +467,21 @@ impl Operation<CoordinatorLayer> for GetOp {
                 .answer(step, Answer::ReadFailed(ReadFault::TimedOut { needed, answered }));
             return Progress::Done;
         }
-        if self.defers_homes {
+        if self.stage == Stage::Holders {
             return self.holders_timed_out(step);
         }
-        if !self.asks_others {
+        if self.stage == Stage::OwnCopy {
             // This node's disk is slow, so query one more home instead, unless all disks are equally congested.
             self.hedges += 1;
             let is_queued = step.is_queued(DiskWork::RecordRead, step.me(), self.begun_us);
-            self.ask_needed(step, usize::from(self.loading == Some(OwnRead::Copy) && !is_queued));
+            self.ask_needed(step, usize::from(!is_queued));
             return self.ask_others(step);
         }
         if self.tally.verdict_homes_first() == QuorumState::Met {
-            step.note_unanswered(&[self.holders.asked(), &self.tally.asked()].concat(), self.asked_us);
-            if !self.waits_for_holders(step) {
+            step.note_unanswered(&self.tally.asked(), self.asked_us);
+            if !self.waits_for_homes(step) {
                 return self.finish(step);
             }
-            self.ask_holders(step);
         }
         // A home may be slow or a message lost, so query one more home and resend the pending requests.
         self.hedges += 1;
@@ -570,11 +500,11 @@ impl Operation<CoordinatorLayer> for GetOp {
         self.next_wake(step)
     }
 
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         // Skip the local copy if this node, as a new home, has accepted a proposal since the read began (rule C5).
         self.skips_own |=
             self.tally.get(step.me()).is_none() && step.acceptor().unfinished_round(&self.place).is_some();
-        Some(self.begin_again(step))
+        self.begin_again(step)
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

@@ -8,6 +8,7 @@ use crate::coordinators::CoordinatorStep;
 use crate::coordinators::get::GetOp;
 use crate::coordinators::hint_holders::HintHolders;
 use crate::coordinators::survey::{HintSurvey, HintSurveyOp};
+use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::context::Context;
 use crate::types::ids::NodeId;
@@ -37,7 +38,7 @@ impl GetOp {
         };
         let mut next = Box::new(Self::new(step, self.origin, 0, &get));
         (next.deadline_us, next.skips_own) = (self.deadline_us, self.skips_own);
-        next.asks_all_homes = self.asks_all_homes;
+        next.is_in_doubt = self.is_in_doubt;
         match (&self.versions, &mut next.versions) {
             (Some(asked), Some(next)) => next.highest_before_survey = asked.highest,
             _ => next.shown_before_survey = self.shown_writes(),
@@ -79,7 +80,7 @@ impl GetOp {
         let holds = |node: &NodeId| self.survey.iter().any(|survey| survey.holds_hints(*node, partition));
         let members = step.layout().members().iter().map(|member| member.id);
         let holders = members.filter(|node| self.tally.get(*node).is_none() && step.is_up(*node));
-        HintHolders::asking(holders.filter(holds).collect())
+        HintHolders::new(step, &self.settings, partition, holders.filter(holds).collect(), &[])
     }
 
     /// The error with which the get fails if its merged record may be outdated. A client that believes a wrong *not
@@ -108,11 +109,16 @@ impl GetOp {
         if !is_found && is_home_missing && matches!(self.refusal, Some(Refusal::Damaged)) {
             return Some(ReadFault::Damaged);
         }
+        // A node may refuse to read its hints of a bucket that it does not know yet, and soon will (rule B8).
+        if self.holders.unheard().contains(&step.me()) && step.buckets().known_n(self.place.bucket).is_none() {
+            return Some(self.unreachable_fault());
+        }
         let survey = self.survey.as_ref()?;
         if self.has_lost_shown_write() {
             return Some(self.unreachable_fault());
         }
-        if self.is_written_on_this_side(step, survey) && !self.is_older_than_former_home(survey) {
+        // A former home may have stored a later change of the key, which its reply does not show.
+        if self.is_written_on_this_side(step, survey) && !survey.has_former_home() {
             return None;
         }
         // Fail the get if one home stands in for another: then nobody stored hints, so missed writes left no trace.
@@ -120,7 +126,9 @@ impl GetOp {
             return Some(self.unreachable_fault());
         }
         let mut heard: Vec<NodeId> = self.tally.with(Vote::Yes).collect();
-        heard.extend(self.holders.heard());
+        // This node reads its own hints even if it has refused the survey, because it may have lost some. That proves nothing.
+        let has_testified = |node: &&NodeId| survey.holds_hints(**node, self.place.partition);
+        heard.extend(self.holders.heard().iter().filter(has_testified));
         (survey.require_proof(step, &self.settings, self.place.partition, &heard)).err()
     }
 
@@ -129,18 +137,6 @@ impl GetOp {
         let needed = self.tally.needed() as u8;
         let reached = (self.tally.homes().len() - down.len()) as u8;
         (self.refusal).map_or(ReadFault::Unavailable { needed, reached, down }, read_fault)
-    }
-
-    /// Whether a former home has stored a later change of the key than the get has found. A former home answers reads
-    /// only from its hints, so no reply shows that change.
-    fn is_older_than_former_home(&self, survey: &HintSurvey) -> bool {
-        // For the null version, a former home reports the highest tick of all versions. A get of `versionId=null` must
-        // ignore that tick, because other versions do not change the null version.
-        if self.versions.is_none() && self.place.version.is_null() && self.settings.versioning.has_versions() {
-            return false;
-        }
-        let mut records = self.copies.iter().filter_map(|(_, record)| record.as_ref());
-        records.all(|record| record.tick_max() < survey.former_tick())
     }
 
     /// Whether the record was written while the silent homes were away. Such a record stays readable on this side of a

@@ -29,9 +29,9 @@ pub(super) struct VersionsAsked {
 
 impl GetOp {
     /// Describes the read of the key's versions on this node. `None` if the get wants one known record.
-    pub(super) fn versions_read(&self, held: Held) -> Option<VersionsRead> {
+    pub(super) fn versions_read(&self) -> Option<VersionsRead> {
         Some(VersionsRead {
-            held,
+            held: Held::AsHome,
             place: self.place.clone(),
             question: self.versions.as_ref()?.search.question.clone(),
             bodies: self.wanted,
@@ -40,8 +40,8 @@ impl GetOp {
         })
     }
 
-    pub(super) fn read_own_versions(&mut self, step: &mut CoordinatorStep<'_>, held: Held) {
-        let Some(read) = self.versions_read(held) else { return };
+    pub(super) fn read_own_versions(&mut self, step: &mut CoordinatorStep<'_>) {
+        let Some(read) = self.versions_read() else { return };
         match step.rows_mut().show_versions(&read) {
             Ok(shown) => {
                 let mut shown = shown.unwrap_or_default();
@@ -54,7 +54,7 @@ impl GetOp {
                     self.bodies.retain(|(other, _)| *other != dot);
                     self.bodies.push((dot, body));
                 }
-                self.own_digest = (held == Held::AsHome).then(|| shown.digest());
+                self.own_digest = Some(shown.digest());
                 self.add_versions(step.me(), shown);
                 self.tally.set(step.me(), Vote::Yes);
             }

@@ -1,11 +1,11 @@
-//! Chooses the members that a listing asks about a shard (rules Q3, Q4).
+//! Chooses the members that a listing asks about a shard, and how long it waits for them (rules Q3, Q4).
 
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::half::read_tally;
-use crate::coordinators::hint_holders::{absent_stand_ins, holders_deadline_us, holders_of, likely_holders};
-use crate::coordinators::list::{ListOp, ShardFetch};
+use crate::coordinators::hint_holders::{HintHolders, absent_stand_ins, is_answering, is_in_doubt, is_worth_waiting};
+use crate::coordinators::list::{ListOp, ShardFetch, Stage};
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::stand_ins::{HostRanking, seat_stand_in};
@@ -71,54 +71,49 @@ impl ListOp {
         let (settings, partition) = (&self.list.settings, self.partitions[shard]);
         (step.layout().homes(partition, settings.copies())).any(|home| !step.is_up(home))
             || self.abstaining.iter().any(|(of, _)| *of == partition)
+            || !self.silent_holders.is_empty()
             || absent_stand_ins(step, settings, partition) > 0
     }
 
-    /// Whether the listing has not queried a home or likely stand-in of this shard, because that member timed out earlier.
-    fn skips_a_slow_holder(&self, step: &CoordinatorStep<'_>, fetch: &ShardFetch) -> bool {
-        let (settings, partition) = (&self.list.settings, self.partitions[fetch.shard]);
-        (step.layout().homes(partition, settings.copies()))
-            .chain(likely_holders(step, settings, partition))
-            .any(|node| self.is_slow(step, node) && !fetch.copies.contains(&node))
-    }
-
-    /// Whether `node` is queried in addition to the read quorum, and has not yet been unresponsive for 2 s (rule Q3).
-    fn is_awaited_holder(&self, step: &CoordinatorStep<'_>, node: NodeId, fetches: &[usize]) -> bool {
-        self.whole.is_none() && !self.is_counted(node, fetches) && !step.membership().is_long_silent(step.now(), node)
-    }
-
-    /// Whether a hint holder that timed out is retried, because this node's outdated layout explains that (rule L4).
-    pub(super) fn retries_holder(&self, step: &CoordinatorStep<'_>, node: NodeId, fetches: &[usize]) -> bool {
-        step.layouts().is_behind() && self.is_awaited_holder(step, node, fetches)
-    }
-
-    /// Whether the listing keeps waiting, because so many members are late or absent that only they may hold a write (rule Q3).
+    /// Whether a plain listing keeps waiting for late members that its quorum does not need (rule Q3). It waits for
+    /// every holder of hints, but for a further home only if the missing members may hold all copies of a write.
     pub(super) fn waits_for_holders(&self, step: &CoordinatorStep<'_>, late: &[NodeId]) -> bool {
-        let are_w_silent = late.len() + self.silent_holders.len() >= self.list.settings.w.into();
-        let lacks_a_holder = |at: &usize| {
-            let fetch = &self.fetch[*at];
-            self.lacks_a_holder(step, fetch.shard) || self.skips_a_slow_holder(step, fetch)
+        let may_hide_a_write = |fetch: &ShardFetch| {
+            let mut homes = (step.layout()).homes(self.partitions[fetch.shard], self.list.settings.copies());
+            homes.any(|home| !fetch.copies.contains(&home)) || self.lacks_a_holder(step, fetch.shard)
         };
-        let may_hide_a_write = |(node, fetches): (&NodeId, &Vec<usize>)| {
-            late.contains(node)
-                && self.is_awaited_holder(step, *node, fetches)
-                && (are_w_silent || fetches.iter().any(lacks_a_holder))
-        };
-        step.now().mono_us < holders_deadline_us(self.asked_us, self.deadline_us)
-            && self.asked.iter().any(may_hide_a_write)
+        let needs_all =
+            self.stage == Stage::Holders || late.len() >= self.list.settings.w.into() || step.layouts().is_behind();
+        let mut awaited = self.beyond_quorum(late);
+        awaited.retain(|node| {
+            needs_all || (self.fetch.iter()).any(|fetch| fetch.copies.contains(node) && may_hide_a_write(fetch))
+        });
+        is_worth_waiting(step, &awaited, self.asked_us, self.deadline_us)
     }
 
-    /// Stops querying all late members that the quorum does not need, once a read's wait for hint holders is over. Each
-    /// timeout doubles the next one, so dropping five members one by one would exceed the deadline.
+    /// The late members that a plain listing can do without.
+    fn beyond_quorum(&self, late: &[NodeId]) -> Vec<NodeId> {
+        let is_beyond = |node: &NodeId| self.whole.is_none() && !self.is_counted(*node, &self.asked[node]);
+        late.iter().copied().filter(is_beyond).collect()
+    }
+
+    /// Stops asking all late members that the quorum does not need. Each timeout doubles the next one, so dropping five
+    /// members one by one would exceed the deadline.
     pub(super) fn drop_silent_holders(&mut self, step: &CoordinatorStep<'_>, late: &[NodeId]) {
-        if self.whole.is_some() || step.now().mono_us < holders_deadline_us(self.asked_us, self.deadline_us) {
-            return;
+        let dropped = self.beyond_quorum(late);
+        self.absent_holders
+            .extend(dropped.iter().filter(|node| !is_answering(step, **node)));
+        self.silent_holders.extend(dropped);
+    }
+
+    /// Lets the listing ask the long silent members again, if one of them has returned. Returns whether one has.
+    pub(super) fn readmit_holders(&mut self, step: &CoordinatorStep<'_>) -> bool {
+        let has_returned = self.absent_holders.iter().any(|node| is_answering(step, *node));
+        if has_returned {
+            let absent = core::mem::take(&mut self.absent_holders);
+            self.silent_holders.retain(|node| !absent.contains(node));
         }
-        for (node, fetches) in self.asked.iter().filter(|(node, _)| late.contains(node)) {
-            if !self.is_counted(*node, fetches) && !self.retries_holder(step, *node, fetches) {
-                self.silent_holders.push(*node);
-            }
-        }
+        has_returned
     }
 
     /// Whether a listing can query `node` about a shard: the node is up and does not abstain.
@@ -131,38 +126,22 @@ impl ListOp {
         read_tally(step, Partition(0), &self.list.settings).needed()
     }
 
-    /// Adds to `copies` the nodes that hold hints for a shard's partition, this node included, and the nodes that may
-    /// have a write that R homes have missed (rule Q3). None of them counts among the R.
+    /// Adds to `copies` the holders of hints for a shard's partition, and all homes if R of them may have missed a
+    /// write (rule Q3). None of them counts among the R.
     fn add_holders(&self, step: &CoordinatorStep<'_>, shard: usize, copies: &mut Vec<NodeId>) {
-        let (partition, n) = (self.partitions[shard], self.list.settings.copies());
-        let mut holders = holders_of(step, partition, n);
-        let mut likely = likely_holders(step, &self.list.settings, partition);
-        // One silent member cannot hide a write, so the listing need not wait for its timeout.
-        if likely.iter().filter(|node| self.is_slow(step, **node)).count() == 1 && !self.lacks_a_holder(step, shard) {
-            likely.retain(|node| !self.is_slow(step, *node));
-        }
-        holders.extend(likely);
-        let me = step.me();
-        if step.hints().index().are_of(partition) && !step.layout().is_home(me, partition, n) {
-            holders.push(me);
+        let (settings, partition) = (&self.list.settings, self.partitions[shard]);
+        let mut holders = HintHolders::of(step, settings, partition).pending().to_vec();
+        if is_in_doubt(step, settings, partition) {
+            let mut homes = Vec::from_iter(step.layout().homes(partition, settings.copies()));
+            let slow_count = homes.iter().filter(|home| self.is_slow(step, **home)).count();
+            // One silent home cannot hide a write, so the listing need not wait for its timeout.
+            let skips_slow = slow_count == 1 && !self.lacks_a_holder(step, shard);
+            homes.retain(|home| is_answering(step, *home) && !(skips_slow && self.is_slow(step, *home)));
+            holders.extend(homes);
         }
         for node in holders {
             if self.can_be_asked(step, shard, node) && !self.silent_holders.contains(&node) && !copies.contains(&node) {
                 copies.push(node);
-            }
-        }
-    }
-
-    /// Repeats the last stage on the homes of each shard for which a hint holder has answered. A home may have answered
-    /// before a handoff, and the holder after it had removed its hint (rule Q4).
-    pub(super) fn ask_homes_again(&mut self, step: &CoordinatorStep<'_>) {
-        for at in 0..self.fetch.len() {
-            if core::mem::take(&mut self.fetch[at].must_reread_homes) {
-                for copy in &self.fetch[at].copies {
-                    if self.is_home(step, at, *copy) {
-                        self.asked.entry(*copy).or_default().push(at);
-                    }
-                }
             }
         }
     }

@@ -1,10 +1,10 @@
 //! Listing (rule Q4): merges R homes of every index shard into one page.
 //!
-//! A *fetch* first scans (*walks*) one copy of each shard, this node's own if it has one. The other homes get the end
-//! and the digest of that scan, and send rows only if theirs differ. Fetches repeat until the page is full or its time
-//! is over. Each stage of a fetch has its own operation id, so late replies are dropped. In a bucket with versions,
-//! further stages query the keys on which the copies differ (`versions.rs`). A stage in which a hint holder answers is
-//! repeated on the homes. `skips.rs` skips runs of deleted keys.
+//! A *fetch* first scans (*walks*) one copy of each shard, this node's own if it has one. The holders of hints and then
+//! the homes get the end and the digest of that scan, and send rows only if theirs differ. Fetches repeat until the page
+//! is full or its time is over. Each stage of a fetch has its own operation id, so late replies are dropped. In a bucket
+//! with versions, the last two stages repeat for the keys on which the copies differ (`versions.rs`). `skips.rs` skips
+//! runs of deleted keys.
 
 mod copies;
 mod skips;
@@ -16,7 +16,6 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::read_repair::ReadRepairOp;
-use crate::coordinators::hint_holders::holders_deadline_us;
 use crate::coordinators::list::versions::{VersionWalks, agreed_walk};
 use crate::coordinators::list::whole::WholeListing;
 use crate::coordinators::page::{CopyWalk, MergedWalk, PageMaker, ShardFeed, first_key, key_after, merge_walks};
@@ -52,6 +51,16 @@ const SLOW_MAX: u32 = 4;
 /// One listing repairs at most this many keys that differ between copies.
 const REPAIRS_MAX: usize = 16;
 
+/// Whom a fetch asks. The homes come last, so that no handoff passes between a home's answer and a holder's (rule Q3).
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// One copy fixes the range of the fetch. A holder of hints cannot, because the tombstones that it would skip may
+    /// mask the rows of a home (rule X3).
+    FirstCopy,
+    Holders,
+    Homes,
+}
+
 /// The scans of one shard's copies in a listing's current fetch.
 struct ShardFetch {
     shard: usize,
@@ -61,10 +70,8 @@ struct ShardFetch {
     counted: usize,
     /// The first copy's scan of the shard, and the scans of the copies that differ from it.
     walks: Vec<CopyWalk>,
-    /// How many copies of the shard have answered in this fetch.
-    answer_count: usize,
-    /// Whether a hint holder has answered in this stage, so that the homes' replies may predate its handoff.
-    must_reread_homes: bool,
+    /// Whether the copies must still answer a scan, or questions about versions.
+    is_open: bool,
     /// Where the listing's scan of the shard's first replica ended, and the digest of the rows that it found.
     known: Option<(WalkEnd, Digest)>,
     /// The state of reconciling the copies' scans. Set only in a bucket with versions, if the scans differ.
@@ -101,6 +108,7 @@ pub(crate) struct ListOp {
     feeds: Vec<ShardFeed>,
     page: PageMaker,
     fetch: Vec<ShardFetch>,
+    stage: Stage,
     /// For each node whose reply is pending, the indexes in `fetch` of the shards that it was asked about.
     asked: BTreeMap<NodeId, Vec<usize>>,
     /// The nodes that were slow or damaged in this listing, which therefore queries them last.
@@ -109,6 +117,8 @@ pub(crate) struct ListOp {
     abstaining: Vec<(Partition, NodeId)>,
     /// The nodes that the listing asked only for hints, and does not ask again because they were slow or damaged.
     silent_holders: Vec<NodeId>,
+    /// Those of them that the listing has not waited for, because they had long been silent already.
+    absent_holders: Vec<NodeId>,
     /// The state of a listing that is a whole read. Such a listing can drop any one node that is slow or damaged.
     whole: Option<Box<WholeListing>>,
     repairs: usize,
@@ -155,10 +165,12 @@ impl ListOp {
             page: PageMaker::new(list.prefix.clone(), list.delimiter.clone(), list.count_max as usize),
             list,
             fetch: Vec::new(),
+            stage: Stage::FirstCopy,
             asked: BTreeMap::new(),
             avoid: Vec::new(),
             abstaining: Vec::new(),
             silent_holders: Vec::new(),
+            absent_holders: Vec::new(),
             whole: None,
             repairs: 0,
             skips_runs: false,
@@ -212,7 +224,7 @@ impl ListOp {
 
     /// Begins the first stage of a fetch, which scans one copy of each of the given shards.
     fn begin_fetch(&mut self, step: &mut CoordinatorStep<'_>, shards: Vec<usize>) -> Progress {
-        self.id = step.new_op();
+        self.stage = Stage::FirstCopy;
         self.asked.clear();
         self.fetch.clear();
         self.skips_runs = !core::mem::take(&mut self.needs_tombstones) && self.kind() == WalkKind::Records;
@@ -228,8 +240,7 @@ impl ListOp {
                         copies,
                         counted,
                         walks: Vec::new(),
-                        answer_count: 0,
-                        must_reread_homes: false,
+                        is_open: true,
                         known: None,
                         settling: None,
                     });
@@ -241,23 +252,30 @@ impl ListOp {
             self.restart_for_proof(step);
             return Progress::Done;
         }
-        for (at, fetch) in self.fetch.iter().enumerate() {
-            self.asked.entry(fetch.copies[0]).or_default().push(at);
-        }
-        self.send_questions(step);
-        self.next_wake(step)
+        self.begin_stage(step)
     }
 
-    /// Begins the second stage of a fetch, in which a shard's other copies compare with the first copy's digest.
-    fn ask_others(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.id = step.new_op();
-        for (at, fetch) in self.fetch.iter().enumerate() {
-            for copy in &fetch.copies[1..] {
-                self.asked.entry(*copy).or_default().push(at);
+    /// Asks the members of the present stage about each open shard.
+    fn begin_stage(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        for (at, fetch) in self.fetch.iter().enumerate().filter(|(_, fetch)| fetch.is_open) {
+            let (homes, holders): (Vec<NodeId>, _) =
+                fetch.copies.iter().partition(|copy| self.is_home(step, at, **copy));
+            let members = match self.stage {
+                Stage::FirstCopy => &fetch.copies[..1],
+                Stage::Holders => &holders[..],
+                // Without holders no handoff can have passed, so the first copy's scan counts as its answer.
+                Stage::Homes if holders.is_empty() && fetch.settling.is_none() => &homes[1..],
+                Stage::Homes => &homes[..],
+            };
+            for node in members {
+                self.asked.entry(*node).or_default().push(at);
             }
         }
-        self.send_questions(step);
-        self.next_wake(step)
+        if !self.asked.is_empty() {
+            self.id = step.new_op();
+            self.send_questions(step);
+        }
+        self.after_answer(step)
     }
 
     /// Advances the fetch to its next stage once all queried nodes have answered.
@@ -265,17 +283,21 @@ impl ListOp {
         if !self.asked.is_empty() {
             return self.next_wake(step);
         }
-        if self.fetch.iter().any(|fetch| fetch.answer_count < fetch.copies.len()) {
-            return self.ask_others(step);
+        let kind = self.kind();
+        if self.stage == Stage::Homes {
+            for fetch in &mut self.fetch {
+                fetch.is_open = fetch.needs_questions(kind);
+            }
         }
-        self.ask_homes_again(step);
-        if self.asked.is_empty() {
-            self.ask_about_differences();
+        if self.fetch.iter().any(|fetch| fetch.is_open) {
+            self.stage = match self.stage {
+                Stage::FirstCopy | Stage::Homes => Stage::Holders,
+                Stage::Holders => Stage::Homes,
+            };
+            return self.begin_stage(step);
         }
-        if !self.asked.is_empty() {
-            self.id = step.new_op();
-            self.send_questions(step);
-            return self.next_wake(step);
+        if self.readmit_holders(step) {
+            return self.advance(step);
         }
         if let Err(fault) = self.note_gaps(step) {
             return self.fail(step, fault);
@@ -393,8 +415,6 @@ impl ListOp {
     fn add(&mut self, step: &CoordinatorStep<'_>, at: usize, from: NodeId, rows: ShardRows) {
         let by_home = self.is_home(step, at, from);
         let fetch = &mut self.fetch[at];
-        fetch.answer_count += 1;
-        fetch.must_reread_homes |= !by_home;
         match rows {
             // The replica's rows match the digest of the first scan, so there is nothing to merge.
             ShardRows::Same => {}
@@ -543,19 +563,18 @@ impl Operation<CoordinatorLayer> for ListOp {
                 self.send_questions(step);
                 self.asked_us = first_asked_us;
             }
-            let resend_us = step.now().after_ms(RESEND_MS);
-            return Progress::Until(resend_us.min(holders_deadline_us(self.asked_us, self.deadline_us)));
+            return Progress::Until(step.now().after_ms(RESEND_MS).min(self.deadline_us));
         }
+        self.drop_silent_holders(step, &late);
         match late.first().and_then(|node| self.asked.remove_entry(node)) {
             Some((slow, fetches)) => {
                 if slow != step.me() {
                     step.note_unanswered(&[slow], self.asked_us);
                 }
                 self.slow += 1;
-                if self.needs_slow_member(step) || self.retries_holder(step, slow, &fetches) {
+                if self.needs_slow_member(step) {
                     return self.advance(step);
                 }
-                self.drop_silent_holders(step, &late);
                 self.avoid.retain(|node| *node != slow);
                 self.avoid_and_retry(step, slow, &fetches)
             }
@@ -563,8 +582,8 @@ impl Operation<CoordinatorLayer> for ListOp {
         }
     }
 
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
-        Some(self.advance(step))
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.advance(step)
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

@@ -9,7 +9,6 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use crate::coordinators::current::{CurrentSearch, VersionAnswers};
-use crate::coordinators::list::ListOp;
 use crate::coordinators::page::{CopyWalk, MergedWalk, ShardFeed};
 use crate::types::ids::VersionId;
 use crate::types::version::{VersionQuestion, VersionRank};
@@ -180,20 +179,6 @@ impl VersionWalks {
             live,
             end,
             differing: self.stale,
-        }
-    }
-}
-
-impl ListOp {
-    /// Queries all copies of each shard about the keys whose versions differ between them.
-    pub(super) fn ask_about_differences(&mut self) {
-        let kind = self.kind();
-        for (at, fetch) in self.fetch.iter_mut().enumerate() {
-            if fetch.needs_questions(kind) {
-                for copy in &fetch.copies {
-                    self.asked.entry(*copy).or_default().push(at);
-                }
-            }
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::storage::ReadError;
 use crate::wire::load::{KeyChange, KeyRows, Load};
-use crate::wire::message::{Message, OpId};
+use crate::wire::message::OpId;
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{Put, PutValue, WantedBodies, WriteFault};
 
@@ -163,10 +163,6 @@ impl Operation<CoordinatorLayer> for LoadingPutOp {
             step.spawned.push(Box::new(op));
         }
         Progress::Done
-    }
-
-    fn reply(&mut self, step: &mut CoordinatorStep<'_>, _: NodeId, _: Message) -> Progress {
-        self.next_poll(step)
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, _: NodeId) -> Progress {

@@ -517,18 +517,18 @@ impl Operation<CoordinatorLayer> for PutOp {
         self.next_wake(step)
     }
 
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if self.is_answered() {
             self.leave_hints(step, true);
-            return Some(Progress::Done);
+            return Progress::Done;
         }
         if let Some(fault) = begin::too_late(step, &self.sibling.content, self.request.content_ms) {
-            return Some(self.fail(step, fault));
+            return self.fail(step, fault);
         }
-        Some(match self.ask_new_homes(step) {
+        match self.ask_new_homes(step) {
             Ok(()) => self.judge(step),
             Err(refusal) => self.fail(step, write_fault(refusal)),
-        })
+        }
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

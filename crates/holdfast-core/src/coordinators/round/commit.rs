@@ -227,14 +227,14 @@ impl Operation<CoordinatorLayer> for CommitOp {
         self.judge(step)
     }
 
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if let RoundRequest::Commit(round, _) = &self.commit {
             (self.id, self.tally) = (step.new_op(), step.voters(&round.place, round.n));
         }
         if let Some(missed) = &mut self.missed {
-            missed.renew_patience(step);
+            missed.layout_changed(step);
         }
-        Some(self.timer(step))
+        self.timer(step)
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

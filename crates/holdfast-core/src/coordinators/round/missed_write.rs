@@ -63,10 +63,6 @@ impl Operation<CoordinatorLayer> for MissedWriteOp {
         self.id
     }
 
-    fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.timer(step)
-    }
-
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let Some(envelope) = &self.write else {
             return Progress::Done;
@@ -90,12 +86,8 @@ impl Operation<CoordinatorLayer> for MissedWriteOp {
     }
 
     /// Drops the answer, because the write's coordinator asks the homes of the new layout anew.
-    fn layout_changed(&mut self, _: &mut CoordinatorStep<'_>) -> Option<Progress> {
-        Some(Progress::Done)
-    }
-
-    fn reply(&mut self, step: &mut CoordinatorStep<'_>, _: NodeId, _: Message) -> Progress {
-        self.timer(step)
+    fn layout_changed(&mut self, _: &mut CoordinatorStep<'_>) -> Progress {
+        Progress::Done
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, _: NodeId) -> Progress {

@@ -279,6 +279,11 @@ impl ProposeOp {
         for home in self.tally.with(Vote::Asked) {
             step.acceptor_mut().ask_home(home, self.id, ask, about);
         }
+        let mut queue = core::mem::take(self.queue(step));
+        for write in self.batch.iter_mut().flatten().chain(&mut queue) {
+            write.origin.renew_go_ahead(step, self.id);
+        }
+        *self.queue(step) = queue;
         self.wake_us = step.now().after_ms(RESEND_MS);
     }
 
@@ -469,9 +474,6 @@ impl Operation<CoordinatorLayer> for ProposeOp {
         }
         self.fail_overdue(step);
         step.note_unanswered(&self.tally.asked(), self.asked_us);
-        for write in self.batch.iter().flatten() {
-            write.renew_go_ahead(step, self.id);
-        }
         for home in self.tally.with(Vote::No).collect::<Vec<_>>() {
             self.tally.ask_again(home);
         }
@@ -479,8 +481,8 @@ impl Operation<CoordinatorLayer> for ProposeOp {
         self.judge(step)
     }
 
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
-        Some(self.next_round(step))
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.next_round(step)
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

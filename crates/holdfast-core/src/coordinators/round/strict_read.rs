@@ -153,10 +153,6 @@ impl Operation<CoordinatorLayer> for StrictReadOp {
         self.id
     }
 
-    fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.timer(step)
-    }
-
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let states = self.rounds.iter().map(|round| Load::key(&round.place, KeyRows::ROUNDS));
         if let Some(suspended) = step.await_rows(states.collect()) {
@@ -194,10 +190,6 @@ impl Operation<CoordinatorLayer> for StrictReadOp {
             (Some(WaitingRead::Member(..)) | None, _) => {}
         }
         Progress::Done
-    }
-
-    fn reply(&mut self, step: &mut CoordinatorStep<'_>, _: NodeId, _: Message) -> Progress {
-        self.timer(step)
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, _: NodeId) -> Progress {

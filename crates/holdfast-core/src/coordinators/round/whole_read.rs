@@ -64,9 +64,9 @@ impl WholeReader for PausedWrite {
         step.queue_for_round(write);
     }
 
-    fn keep_waiting(&self, step: &mut CoordinatorStep<'_>, op: OpId) {
-        if let Some(write) = &self.write {
-            write.renew_go_ahead(step, op);
+    fn keep_waiting(&mut self, step: &mut CoordinatorStep<'_>, op: OpId) {
+        if let Some(write) = &mut self.write {
+            write.origin.renew_go_ahead(step, op);
         }
     }
 }

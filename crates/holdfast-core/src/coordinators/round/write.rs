@@ -20,7 +20,7 @@ use crate::types::record::{Record, Sibling};
 use crate::wire::fault::{unchanged, unknown};
 use crate::wire::format::field::Field;
 use crate::wire::format::record::bytes_digest;
-use crate::wire::message::{MultipartRow, OpId, RecordCopy};
+use crate::wire::message::{MultipartRow, RecordCopy};
 use crate::wire::request::{ClientRequest, Put, PutValue, Request, WriteFault};
 
 /// The kind of change that a client's request asks a Paxos round to make.
@@ -163,13 +163,6 @@ impl RoundWrite {
 
     pub(super) fn left_ms(&self, step: &CoordinatorStep<'_>) -> u32 {
         (self.deadline_us.saturating_sub(step.now().mono_us) / 1_000) as u32
-    }
-
-    /// Renews the go-ahead, so that the forwarding node does not begin a competing round on another home.
-    pub(super) fn renew_go_ahead(&self, step: &mut CoordinatorStep<'_>, op: OpId) {
-        if let Origin::Forwarded { up_to, .. } = self.origin {
-            self.origin.request_go_ahead(step, op, up_to);
-        }
     }
 
     /// Whether the write may go to a better proposer. A forwarded write cannot carry the rows that close an upload.

@@ -450,6 +450,9 @@ impl UploadOp {
             _ => step.buckets().tally(self.place.partition, &self.settings, wanted),
         };
         self.refusal = None;
+        if !self.answered {
+            self.origin.renew_go_ahead(step, self.id);
+        }
         self.ask_all(step);
         self.judge(step)
     }
@@ -538,14 +541,17 @@ impl Operation<CoordinatorLayer> for UploadOp {
         self.judge(step)
     }
 
-    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if self.answered {
-            return Some(Progress::Done);
+            return Progress::Done;
         }
         if step.is_outlived(self.content_ms) {
-            return Some(self.fail(step, timed_out_write(&self.tally)));
+            return self.fail(step, timed_out_write(&self.tally));
         }
-        (!self.awaits_repair()).then(|| self.ask_anew(step))
+        if self.awaits_repair() {
+            return Progress::Unchanged;
+        }
+        self.ask_anew(step)
     }
 
     fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {

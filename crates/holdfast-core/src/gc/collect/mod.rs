@@ -124,7 +124,6 @@ pub(crate) struct CollectOp {
     has_left_gate: bool,
     /// How many bodies this collection has removed, and their bytes.
     removed: (u32, u64),
-    wake_us: u64,
 }
 
 impl CollectOp {
@@ -145,7 +144,6 @@ impl CollectOp {
             gate: Gate::default(),
             has_left_gate: false,
             removed: (0, 0),
-            wake_us: 0,
         };
         step.spawned.push(Box::new(op));
     }
@@ -466,15 +464,12 @@ impl CollectOp {
         }
     }
 
-    /// Stores the next wake-up time after an event, or ends the collection. A collection that a member blocks deletes
+    /// Waits for the next event, or ends the collection. A collection that a member blocks deletes
     /// nothing more. If it was still selecting its garbage, no further collection of this pass begins.
-    fn conclude(&mut self, step: &mut GcStep<'_>, outcome: Result<Progress, Blocked>) -> Progress {
+    fn conclude(&self, step: &mut GcStep<'_>, outcome: Result<Progress, Blocked>) -> Progress {
         match outcome {
-            Ok(Progress::Until(wake_us)) => {
-                self.wake_us = wake_us;
-                return Progress::Until(wake_us);
-            }
             Ok(Progress::Done) => {}
+            Ok(waiting) => return waiting,
             Err((by, why)) => step.report_blocked(by, why),
         }
         let (bodies, bytes) = self.removed;
@@ -496,20 +491,16 @@ impl Operation<GcLayer> for CollectOp {
         DiskClass::Background
     }
 
-    fn start(&mut self, step: &mut GcStep<'_>) -> Progress {
-        self.timer(step)
-    }
-
     fn reply(&mut self, step: &mut GcStep<'_>, from: NodeId, message: Message) -> Progress {
         let Message::GcReply { result, .. } = message else {
-            return Progress::Until(self.wake_us);
+            return Progress::Unchanged;
         };
         // A member whose disk is overloaded is asked again later, as if its reply had been lost.
         if result == Err(Refusal::Overloaded) {
-            return Progress::Until(self.wake_us);
+            return Progress::Unchanged;
         }
         let Some(ask) = self.requests.take_answered(from) else {
-            return Progress::Until(self.wake_us);
+            return Progress::Unchanged;
         };
         let taken = self.take(step, from, ask, result).map_err(|why| (from, why));
         let outcome = taken.and_then(|()| self.advance(step));
@@ -521,16 +512,16 @@ impl Operation<GcLayer> for CollectOp {
         self.conclude(step, outcome)
     }
 
-    fn layout_changed(&mut self, step: &mut GcStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut GcStep<'_>) -> Progress {
         step.gc.pass.next_from = None;
         step.gc.pass.must_retry = true;
-        Some(self.conclude(step, Ok(Progress::Done)))
+        self.conclude(step, Ok(Progress::Done))
     }
 
     fn peer_down(&mut self, step: &mut GcStep<'_>, node: NodeId) -> Progress {
         if self.requests.awaits(node) {
             return self.conclude(step, Err((node, GcBlocker::Away)));
         }
-        Progress::Until(self.wake_us)
+        Progress::Unchanged
     }
 }

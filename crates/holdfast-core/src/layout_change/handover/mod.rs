@@ -149,7 +149,6 @@ pub(super) struct HandoverOp {
     /// Whether the row that is being sent lacks a body, which is damaged on this disk.
     sends_remains: bool,
     attempts: u32,
-    wake_us: u64,
 }
 
 impl HandoverOp {
@@ -171,11 +170,6 @@ impl HandoverOp {
         WALK[self.walk.at].1
     }
 
-    const fn wait_until(&mut self, wake_us: u64) -> Progress {
-        self.wake_us = wake_us;
-        Progress::Until(wake_us)
-    }
-
     fn begin_walk(&mut self, step: &mut LayoutStep<'_>, begun_us: u64) -> Progress {
         let handover = step.layouts().handover();
         let Some(at) = WALK
@@ -193,7 +187,7 @@ impl HandoverOp {
             ..Walk::default()
         };
         self.id = step.new_op();
-        self.wait_until(begun_us)
+        Progress::Until(begun_us)
     }
 
     const fn finish(step: &mut LayoutStep<'_>) -> Progress {
@@ -213,7 +207,7 @@ impl HandoverOp {
         }
         if Self::is_due(step, next) {
             (walk.at, walk.from) = (walk.at + 1, Some(Vec::new()));
-            return self.wait_until(now_us);
+            return Progress::Until(now_us);
         }
         (step.work.stats.bytes_left, step.work.stats.waits_for) = (walk.unsent_bytes, walk.waits_for);
         let left_before = self.before.as_ref().map(|before| before.left);
@@ -266,7 +260,7 @@ impl HandoverOp {
                 return self.next_task(step);
             }
         }
-        self.wait_until(step.now().after_ms(RESEND_MS))
+        Progress::Until(step.now().after_ms(RESEND_MS))
     }
 
     fn drop_confirmed(&mut self, step: &mut LayoutStep<'_>, space: Space) -> Progress {
@@ -287,7 +281,7 @@ impl HandoverOp {
     fn next_task(&mut self, step: &mut LayoutStep<'_>) -> Progress {
         self.tasks.pop_front();
         (self.id, self.attempts) = (step.new_op(), 0);
-        self.wait_until(step.now().mono_us)
+        Progress::Until(step.now().mono_us)
     }
 
     /// Skips the remaining sends of this page to `home`, and leaves them to the next scan.
@@ -356,7 +350,7 @@ impl Operation<LayoutLayer> for HandoverOp {
             return self.next_page(step);
         };
         if step.was_in_transit(self.id, AFTER_TRANSIT_MS) {
-            return self.wait_until(step.now().after_ms(RESEND_MS));
+            return Progress::Until(step.now().after_ms(RESEND_MS));
         }
         self.attempts += 1;
         match task {
@@ -381,7 +375,7 @@ impl Operation<LayoutLayer> for HandoverOp {
                         },
                     ),
                 );
-                self.wait_until(step.now().after_ms(RESEND_MS))
+                Progress::Until(step.now().after_ms(RESEND_MS))
             }
             PageTask::PlanSends => {
                 self.plan_sends();
@@ -431,7 +425,7 @@ impl Operation<LayoutLayer> for HandoverOp {
                     result: Err(Refusal::Overloaded),
                     ..
                 },
-            ) => self.wait_until(step.now().after_ms(RESEND_MS / 10)),
+            ) => Progress::Until(step.now().after_ms(RESEND_MS / 10)),
             _ => self.pass_over(step, from),
         }
     }
@@ -444,7 +438,7 @@ impl Operation<LayoutLayer> for HandoverOp {
         self.advance_chunks(step, OperationEvent::PeerDown(node))
     }
 
-    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
-        Some(Self::finish(step))
+    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        Self::finish(step)
     }
 }

@@ -52,7 +52,7 @@ impl HandoverOp {
             self.tasks.extend(homes.into_iter().map(PageTask::Offer));
             self.tasks.push_back(PageTask::PlanSends);
         }
-        self.wait_until(step.now().after_ms(1))
+        Progress::Until(step.now().after_ms(1))
     }
 
     /// The rows to prefetch for [`Self::next_page`]. For hints these include the rows that redirecting them changes.
@@ -144,7 +144,7 @@ impl HandoverOp {
     /// Passes an event to the handover of the page's chunks, and updates the progress.
     pub(super) fn advance_chunks(&mut self, step: &mut LayoutStep<'_>, event: OperationEvent) -> Progress {
         let Some(page) = &mut self.chunks else {
-            return Progress::Until(self.wake_us);
+            return Progress::Unchanged;
         };
         let (outcome, walk) = (page.handle(step.replica_mut(), event), &mut self.walk);
         if page.made_bytes > 0 {
@@ -164,7 +164,7 @@ impl HandoverOp {
         (walk.has_sent, walk.waits_for) = (walk.has_sent || outcome.made > 0, outcome.waits_for.or(walk.waits_for));
         let next_us = page.next_turn_us.max(step.now().mono_us);
         (self.chunks, self.id) = (None, step.new_op());
-        self.wait_until(next_us)
+        Progress::Until(next_us)
     }
 
     /// Queues a row for handover to `homes`. If they are unknown, it waits for the next scan.

@@ -69,7 +69,7 @@ impl HandoverOp {
             self.id,
             LayoutRequest::Fetch(Space::Rows, wanted),
         );
-        self.wait_until(step.now().after_ms(RESEND_MS))
+        Progress::Until(step.now().after_ms(RESEND_MS))
     }
 
     /// Returns a home's record with the bodies of this disk, if that home lacks any.
@@ -90,6 +90,6 @@ impl HandoverOp {
         };
         rows.records.push((place, copy));
         ask_about_layout(step.replica_mut(), home, self.id, LayoutRequest::Merge(rows));
-        self.wait_until(step.now().after_ms(RESEND_MS))
+        Progress::Until(step.now().after_ms(RESEND_MS))
     }
 }

@@ -255,10 +255,6 @@ impl Operation<ReplicaLayer> for RejoinOp {
         }
     }
 
-    fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
-        self.timer(step)
-    }
-
     fn reply(&mut self, step: &mut ReplicaStep<'_>, _: NodeId, message: Message) -> Progress {
         match message {
             Message::RoundReply {
@@ -280,11 +276,11 @@ impl Operation<ReplicaLayer> for RejoinOp {
         self.ask(step)
     }
 
-    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         if let Some(damaged) = &self.damaged {
             step.acceptor_mut().state.rejoining.remove(&damaged.place);
         }
-        Some(Progress::Done)
+        Progress::Done
     }
 
     fn peer_down(&mut self, step: &mut ReplicaStep<'_>, _: NodeId) -> Progress {

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use crate::layout::LayoutStamp;
 use crate::types::erasure::{ChecksumsDigest, Piece, PieceId};
-use crate::types::ids::NodeId;
+use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::storage::StoredPiece;
 use crate::wire::message::OpId;
 use crate::wire::piece_message::WantedPiece;
@@ -78,6 +78,8 @@ struct LaneState {
 pub(crate) struct MakeQueue {
     /// The operations of members that have asked for each waiting or begun piece.
     askers: BTreeMap<PieceId, BTreeSet<(NodeId, OpId)>>,
+    /// The waiting or begun pieces whose chunk has changed on this disk since they were asked for.
+    changed: BTreeSet<PieceId>,
     lanes: [LaneState; 2],
 }
 
@@ -89,6 +91,17 @@ impl MakeQueue {
     /// Adds a requester to a pending request for the same piece. Returns false if there is none.
     pub(crate) fn join(&mut self, id: PieceId, asker: (NodeId, OpId)) -> bool {
         self.askers.get_mut(&id).map(|askers| askers.insert(asker)).is_some()
+    }
+
+    /// Notes that a piece of a chunk has been written to this disk or removed from it.
+    pub(super) fn note_change(&mut self, partition: Partition, chunk: ChunkId) {
+        let asked = self.askers.range(PieceId::of_copy(partition, chunk)..);
+        let of_chunk = asked.map(|(id, _)| *id).take_while(|id| id.chunk == chunk);
+        self.changed.extend(of_chunk);
+    }
+
+    pub(crate) fn has_changed(&self, id: PieceId) -> bool {
+        self.changed.contains(&id)
     }
 
     pub(crate) fn has_room(&self, lane: MakeLane) -> bool {
@@ -129,6 +142,7 @@ impl MakeQueue {
     pub(crate) fn finish(&mut self, lane: MakeLane, id: PieceId) -> BTreeSet<(NodeId, OpId)> {
         self.end_reading(lane, id);
         self.lanes[lane as usize].begun.remove(&id);
+        self.changed.remove(&id);
         self.askers.remove(&id).unwrap_or_default()
     }
 }

@@ -258,6 +258,7 @@ impl Chunks<'_> {
             self.state.pieces.strays.asleep.remove(&partition);
             if has_succeeded {
                 self.state.pieces.forget(chunk, piece);
+                self.state.pieces.making.note_change(partition, chunk);
             }
         }
     }

@@ -43,10 +43,6 @@ impl Operation<ReplicaLayer> for AnnounceOp {
         self.id
     }
 
-    fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
-        self.send(step)
-    }
-
     fn reply(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, message: Message) -> Progress {
         match message {
             Message::Announced { known, run, .. } if from == self.to => {
@@ -61,8 +57,8 @@ impl Operation<ReplicaLayer> for AnnounceOp {
         self.send(step)
     }
 
-    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
-        Some(self.send(step))
+    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        self.send(step)
     }
 
     fn peer_down(&mut self, step: &mut ReplicaStep<'_>, node: NodeId) -> Progress {

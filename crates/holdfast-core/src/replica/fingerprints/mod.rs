@@ -18,6 +18,7 @@ use crate::replica::buckets::Buckets;
 use crate::replica::chunks::Chunks;
 use crate::replica::step::Step;
 use crate::types::fingerprint::{Digest, Fingerprint, FingerprintKey, KeyRange, SEGMENT_ROWS, Segments};
+use crate::types::ids::{BucketId, Partition};
 use crate::types::place::{after_key, bucket_of_row};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Visit};
@@ -70,6 +71,13 @@ impl FingerprintIndex {
     /// Whether the fingerprints of all rows have been computed since the start.
     pub(crate) fn are_known(&self) -> bool {
         self.rows.iter().all(|segments| segments.read_to().is_none())
+    }
+
+    /// The partition, bucket and number of records of each segment. `None` until the disk has been read through.
+    pub(crate) fn record_counts(&self) -> Option<Vec<(Partition, BucketId, u64)>> {
+        let segments = self.segments(Space::Rows).filter(|_| self.are_known())?;
+        let placed = |(start, count)| bucket_of_row(start).map(|(partition, bucket)| (partition, bucket, count));
+        Some(segments.row_counts().filter_map(placed).collect())
     }
 
     /// The number of unreadable ranges that have been found so far, in all keyspaces.

@@ -25,7 +25,7 @@ use crate::wire::request::WantedBodies;
 pub(crate) const PAGE_ROWS_MAX: usize = 128;
 
 /// A message of moved rows is full at this many bytes, so that clients' messages do not wait long behind it.
-const MOVED_BYTES_MAX: u64 = 128 << 10;
+pub(crate) const MOVED_BYTES_MAX: u64 = 128 << 10;
 
 /// The most keys that are remembered as beyond repair. Another repair finds a forgotten one so again.
 const BEYOND_REPAIR_MAX: usize = 8_192;

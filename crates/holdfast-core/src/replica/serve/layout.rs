@@ -13,10 +13,12 @@ use crate::replica::rows::moved::{HiddenRows, load_for_moved_row, load_page};
 use crate::replica::serve::moved::{lacks_row, load_for_offered_row, take_moved};
 use crate::replica::step::{About, Step};
 use crate::types::bucket::Copies;
+use crate::types::disk_class::DiskClass;
 use crate::types::erasure::PieceId;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::storage::{Space, WriteSeq};
+use crate::wire::LEVEL_OF_0_6;
 use crate::wire::layout_message::{LayoutReply, LayoutReport, LayoutRequest};
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{ComparisonSubject, Message, OpId, RangeRows, Refusal};
@@ -55,6 +57,10 @@ pub(super) fn serve_layout(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, a
         LayoutRequest::Merge(rows) => take_moved(step, rows, MissingBody::Refused).map(|()| LayoutReply::Merged),
         LayoutRequest::Turn(bytes) => Ok(LayoutReply::Wait(step.layouts_mut().book_turn(*bytes))),
     };
+    // Release 0.5.0 repeats a fetch whose reply waits for the limit of the uplink, and would never get its rows (rule Z4).
+    if matches!(ask, LayoutRequest::Fetch(..)) && !step.membership().is_known_to_have(from, LEVEL_OF_0_6) {
+        step.io_mut().class = DiskClass::Client;
+    }
     let seq = match result {
         Err(_) | Ok(LayoutReply::Digests(_) | LayoutReply::Rows(_) | LayoutReply::Wait(_)) => WriteSeq(0),
         Ok(_) => step.io().storage.last_write(),

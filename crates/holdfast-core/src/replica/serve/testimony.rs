@@ -18,20 +18,14 @@ const VERSION_HINTS_MAX: usize = 64;
 
 /// The rows that must be loaded before [`testify`] runs for a get.
 pub(super) fn load_for_testimony(step: &ReplicaStep<'_>, place: &Place) -> Load {
-    let mut load = Load::NONE;
-    if step.hints().index().are_of(place.partition) {
-        let [from, to] = version_range(place);
-        load = Load::row(Space::Hints, &place.row_key()).and(Load::range(Space::Hints, &from, &to, VERSION_HINTS_MAX));
+    if !step.hints().index().are_of(place.partition) {
+        return Load::NONE;
     }
-    if may_be_former_home(step, place) {
-        load = load
-            .and(Load::row(Space::Rows, &place.row_key()))
-            .and(Load::for_current(place, true));
-    }
-    load
+    let [from, to] = version_range(place);
+    Load::row(Space::Hints, &place.row_key()).and(Load::range(Space::Hints, &from, &to, VERSION_HINTS_MAX))
 }
 
-/// Reports the outages that this member has seen and, for a get, its hints and not yet handed-over rows of the key.
+/// Reports the outages that this member has seen and, for a get, its hints of the key.
 pub(super) fn testify(step: &ReplicaStep<'_>, place: Option<&Place>) -> Result<Testimony, ReadError> {
     let mut testimony = step.membership().observer.testimony();
     // A former home may have taken writes as a home during those absences, and then it has stored no hints for them.
@@ -40,9 +34,9 @@ pub(super) fn testify(step: &ReplicaStep<'_>, place: Option<&Place>) -> Result<T
     }
     if let Some(place) = place {
         add_hints_of_key(step, place, &mut testimony)?;
-        if may_be_former_home(step, place) {
-            // Report the highest tick if a row awaiting handover is unreadable: it may be newer than any hint.
-            testimony.former_tick = former_tick(step, place).unwrap_or(Tick(u64::MAX));
+        // A former home may keep a row that is newer than any hint, and answers no read with it.
+        if may_hold_former_rows(step) && step.buckets().is_home(place.partition, place.bucket) != Some(true) {
+            testimony.former_tick = Tick(u64::MAX);
         }
     }
     Ok(testimony)
@@ -54,24 +48,6 @@ pub(super) fn may_hold_former_rows(step: &ReplicaStep<'_>) -> bool {
     step.layout().is_joint()
         || step.layouts().handover() <= HandoverStage::Rows
         || step.layouts().may_have_missed_rows()
-}
-
-fn may_be_former_home(step: &ReplicaStep<'_>, place: &Place) -> bool {
-    may_hold_former_rows(step) && step.buckets().is_home(place.partition, place.bucket) != Some(true)
-}
-
-/// The tick below which a record is older than this former home's rows of the key. A get of the null version may be for
-/// the current one, so all versions count for it. A removal has no tick of its own, and counts as the next one.
-fn former_tick(step: &ReplicaStep<'_>, place: &Place) -> Result<Tick, ReadError> {
-    let record = step.rows().read_copy(place)?.unwrap_or_default().record;
-    if place.version.is_null() {
-        return Ok(record.tick_max().max(step.rows().tick_of_last_change(place)?));
-    }
-    Ok(if record.is_tombstone() {
-        record.tick_max().next()
-    } else {
-        record.tick_max()
-    })
 }
 
 /// The range of row keys that holds an object's versions with an id. The null version lies outside it.

@@ -16,7 +16,7 @@ pub struct Testimony {
     pub owed: Vec<NodeId>,
     /// The context of the reporting node's hint for the key, to tell that hint from a row kept as a former home.
     pub hinted: Context,
-    /// The tick below which a hint may be outdated, according to the key's rows that the reporting node keeps as a
-    /// former home. Zero without such rows, and the maximum tick if they cannot be read.
+    /// The maximum tick if the reporting node may be a former home of the key, whose rows may be newer than any hint.
+    /// Otherwise zero. Release 0.5.0 reports the tick of those rows, and serves no hint below the tick that it is told.
     pub former_tick: Tick,
 }

@@ -2,13 +2,14 @@
 //! from its first version on: storage class, chunk code, stored length and encryption. Each has one value today, and
 //! any other is refused.
 
-use alloc::string::{String, ToString};
-use alloc::vec::Vec;
+use alloc::string::ToString;
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::content::{BodyForm, Content, Revision, SiblingKind};
-use crate::wire::format::field::{Field, read_all};
+use crate::wire::format::encoding::{Encoding, Limited, ListOf, Varint};
+use crate::wire::format::field::Field;
 use crate::wire::format::limit::{ETAG_BYTES_MAX, HEADER_BYTES_MAX};
+use crate::wire::format::table::{in_order, tagged};
 
 /// The reserved bytes of a sibling's content: storage class `replicate`, chunk code (k, m) = (0, 0), no encryption.
 const ROOM: [u8; 4] = [0; 4];
@@ -24,15 +25,35 @@ const ROOM_NAMES: [&str; 4] = [
 /// The byte that marks a revision before a sibling's kind. Programs below format level 5 reject it as an unknown kind.
 const REVISED: u8 = 0x80;
 
+/// Names and values of headers, in the order given.
+pub(super) const HEADERS: ListOf<(Limited, Limited)> = ListOf((
+    Limited("name of a header", HEADER_BYTES_MAX),
+    Limited("value of a header", HEADER_BYTES_MAX),
+));
+
+in_order! {
+    Revision: number as Varint, headers, is_found;
+}
+
+tagged! {
+    SiblingKind, "kind of version":
+    0 Value;
+    1 Deleted;
+    2 Marker;
+}
+
+tagged! {
+    BodyForm, "form of body":
+    0 Empty;
+    1 Inline { length as Varint, digest };
+    2 Manifest { length as Varint, digest, parts as Varint, commit_deadline_ms as Varint };
+}
+
 fn read_revision(from: &mut Decoder<'_>) -> Result<Revision, DecodeError> {
     if !from.takes(REVISED) {
         return Ok(Revision::default());
     }
-    let revision = Revision {
-        number: from.varint_u32("number of a revision")?,
-        headers: from.u8()?,
-        is_found: from.flag("found by a condition")?,
-    };
+    let revision = Revision::read(from)?;
     let is_canonical = revision != Revision::default();
     is_canonical
         .then_some(revision)
@@ -45,21 +66,15 @@ impl Field for Content {
     fn write(&self, to: &mut Encoder) {
         if self.revision != Revision::default() {
             to.u8(REVISED);
-            to.varint(self.revision.number.into());
-            to.u8(self.revision.headers);
-            to.flag(self.revision.is_found);
+            self.revision.write(to);
         }
-        to.u8(match self.kind {
-            SiblingKind::Value => 0,
-            SiblingKind::Deleted => 1,
-            SiblingKind::Marker => 2,
-        });
+        self.kind.write(to);
         to.raw(&ROOM);
         to.varint(self.size);
         // Writes the size again as the stored length, a reserved field for when bodies can be compressed or coded.
         to.varint(self.size);
         to.str(&self.etag);
-        write_headers(to, &self.headers);
+        HEADERS.write(&self.headers, to);
         self.body.write(to);
     }
 
@@ -100,17 +115,7 @@ impl<'a> ContentView<'a> {
 
     pub(super) fn read(from: &mut Decoder<'a>) -> Result<Self, DecodeError> {
         let revision = read_revision(from)?;
-        let kind = match from.u8()? {
-            0 => SiblingKind::Value,
-            1 => SiblingKind::Deleted,
-            2 => SiblingKind::Marker,
-            tag => {
-                return Err(DecodeError::BadTag {
-                    what: "kind of version",
-                    tag,
-                });
-            }
-        };
+        let kind = SiblingKind::read(from)?;
         let room: [u8; 4] = from.array()?;
         for (value, what) in room.iter().zip(ROOM_NAMES) {
             if *value != 0 {
@@ -153,67 +158,4 @@ fn read_header<'a>(from: &mut Decoder<'a>) -> Result<(&'a str, &'a str), DecodeE
     let name = from.text("name of a header", HEADER_BYTES_MAX)?;
     let value = from.text("value of a header", HEADER_BYTES_MAX)?;
     Ok((name, value))
-}
-
-impl Field for BodyForm {
-    const BYTES_MIN: usize = 1;
-
-    fn write(&self, to: &mut Encoder) {
-        match self {
-            Self::Empty => to.u8(0),
-            Self::Inline { length, digest } => {
-                to.u8(1);
-                to.varint(u64::from(*length));
-                to.raw(digest);
-            }
-            Self::Manifest {
-                length,
-                digest,
-                parts,
-                commit_deadline_ms,
-            } => {
-                to.u8(2);
-                to.varint(u64::from(*length));
-                to.raw(digest);
-                to.varint(u64::from(*parts));
-                to.varint(*commit_deadline_ms);
-            }
-        }
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        match from.u8()? {
-            0 => Ok(Self::Empty),
-            1 => Ok(Self::Inline {
-                length: from.varint_u32("length of a body")?,
-                digest: from.array()?,
-            }),
-            2 => Ok(Self::Manifest {
-                length: from.varint_u32("length of a manifest")?,
-                digest: from.array()?,
-                parts: from.varint_u32("number of parts")?,
-                commit_deadline_ms: from.varint()?,
-            }),
-            tag => Err(DecodeError::BadTag {
-                what: "form of body",
-                tag,
-            }),
-        }
-    }
-}
-
-/// Writes a list of header names and values, in the order given.
-pub fn write_headers(to: &mut Encoder, headers: &[(String, String)]) {
-    to.count(headers.len());
-    for (name, value) in headers {
-        to.str(name);
-        to.str(value);
-    }
-}
-
-pub fn read_headers(from: &mut Decoder<'_>) -> Result<Vec<(String, String)>, DecodeError> {
-    read_all(from, HEADER_BYTES_MIN, |from| {
-        let (name, value) = read_header(from)?;
-        Ok((name.to_string(), value.to_string()))
-    })
 }

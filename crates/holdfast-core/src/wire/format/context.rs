@@ -19,13 +19,7 @@ pub fn encode_context(context: &Context) -> Vec<u8> {
 
 pub fn decode_context(bytes: &[u8]) -> Result<Context, DecodeError> {
     let mut reader = Decoder::over_slice(bytes);
-    let version = reader.u8()?;
-    if version != CONTEXT_VERSION {
-        return Err(DecodeError::UnknownVersion {
-            what: "context",
-            version,
-        });
-    }
+    reader.version("context", CONTEXT_VERSION)?;
     let context = Context::read(&mut reader)?;
     reader.finish()?;
     Ok(context)

@@ -8,11 +8,13 @@ use alloc::vec::Vec;
 use foca::State;
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
-use crate::types::ids::{ActorId, NodeId, Partition, Tick};
+use crate::types::ids::Partition;
 use crate::types::member::facts::{HINTED_MAX, Hinted, MemberFacts, NodeFacts, PieceFacts, Trust};
 use crate::types::member::identity::Generation;
 use crate::types::member::maintenance::MaintenanceMark;
-use crate::wire::format::swim::{read_state, state_tag};
+use crate::wire::format::encoding::{Checked, Encoding, Plain, Varint};
+use crate::wire::format::field::Field;
+use crate::wire::format::table::{in_order, tagged};
 
 pub const DATAGRAM_VERSION: u8 = 1;
 
@@ -71,19 +73,11 @@ impl<'a> GossipDatagram<'a> {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut writer = Encoder::with_capacity(self.swim.len() + 256);
         writer.u8(DATAGRAM_VERSION);
-        writer.varint(self.regard.generation.0);
-        writer.varint(u64::from(self.regard.incarnation));
-        writer.u8(state_tag(self.regard.state));
+        self.regard.write(&mut writer);
         writer.varint(self.wall_ms);
         writer.bytes(self.swim);
-        writer.count(self.facts.len());
-        for told in &self.facts {
-            write_told(&mut writer, told);
-        }
-        writer.count(self.marks.len());
-        for mark in &self.marks {
-            write_mark(&mut writer, mark);
-        }
+        self.facts.write(&mut writer);
+        self.marks.write(&mut writer);
         writer.into_vec()
     }
 
@@ -92,20 +86,12 @@ impl<'a> GossipDatagram<'a> {
             return Err(DecodeError::TooLong { what: "datagram" });
         }
         let mut reader = Decoder::over_slice(bytes);
-        let version = reader.u8()?;
-        if version != DATAGRAM_VERSION {
-            let what = "datagram";
-            return Err(DecodeError::UnknownVersion { what, version });
-        }
-        let regard = PeerRegard {
-            generation: Generation(reader.varint()?),
-            incarnation: reader.varint_u16("incarnation")?,
-            state: read_state(reader.u8()?)?,
-        };
+        reader.version("datagram", DATAGRAM_VERSION)?;
+        let regard = PeerRegard::read(&mut reader)?;
         let wall_ms = reader.varint()?;
         let swim = reader.slice("gossip message", SWIM_BYTES_MAX)?;
-        let facts = read_list(&mut reader, FACTS_MAX, read_told)?;
-        let marks = read_list(&mut reader, MARKS_MAX, read_mark)?;
+        let facts = read_list(&mut reader, FACTS_MAX)?;
+        let marks = read_list(&mut reader, MARKS_MAX)?;
         reader.finish()?;
         Ok(Self {
             regard,
@@ -117,134 +103,112 @@ impl<'a> GossipDatagram<'a> {
     }
 }
 
-fn read_list<T>(
-    reader: &mut Decoder<'_>,
-    count_max: usize,
-    read: fn(&mut Decoder<'_>) -> Result<T, DecodeError>,
-) -> Result<Vec<T>, DecodeError> {
-    let count = reader.count(1)?;
-    if count > count_max {
+fn read_list<T: Field>(reader: &mut Decoder<'_>, count_max: usize) -> Result<Vec<T>, DecodeError> {
+    let list = Vec::read(reader)?;
+    if list.len() > count_max {
         return Err(DecodeError::TooLong { what: "list" });
     }
-    (0..count).map(|_| read(reader)).collect()
+    Ok(list)
 }
 
-fn write_told(writer: &mut Encoder, told: &MemberFacts) {
-    let facts = &told.facts;
-    writer.u64(told.node.0);
-    writer.varint(told.generation.0);
-    writer.varint(told.version);
-    writer.u64(facts.actor.0);
-    writer.varint(facts.boot);
-    writer.varint(facts.epoch);
-    writer.varint(u64::from(facts.format_level));
-    writer.varint(facts.disk_used_bytes);
-    writer.varint(facts.disk_total_bytes);
-    match &facts.hinted {
-        Hinted::Only(partitions) => {
-            writer.u8(0);
-            writer.count(partitions.len());
-            for partition in partitions {
-                writer.u16(partition.0);
-            }
-        }
-        Hinted::Many => writer.u8(1),
+in_order! {
+    PeerRegard: generation as ShortGeneration, incarnation as Varint, state;
+    MemberFacts: node, generation as ShortGeneration, version as Varint, facts;
+    MaintenanceMark: node, on, at_ms as Varint, by;
+}
+
+tagged! {
+    Trust, "trust":
+    0 Sound;
+    1 Unconfirmed;
+    2 Filling;
+}
+
+tagged! {
+    Hinted, "list of hints":
+    0 Only(partitions as Checked(Plain, |partitions: &Vec<Partition>| check_hinted(partitions)));
+    1 Many;
+}
+
+fn check_hinted(partitions: &[Partition]) -> Result<(), DecodeError> {
+    let what = "list of partitions";
+    if partitions.len() > HINTED_MAX {
+        return Err(DecodeError::TooLong { what });
     }
-    writer.u64(facts.run);
-    writer.u64(facts.tick_bound.0);
-    writer.u8(match facts.trust {
-        Trust::Sound => 0,
-        Trust::Unconfirmed => 1,
-        Trust::Filling => 2,
-    });
-    let pieces = facts.pieces;
-    writer.u8(u8::from(facts.is_ending)
-        | u8::from(pieces.holds_strays) << 1
-        | u8::from(pieces.is_refilling) << 2
-        | u8::from(pieces.is_damaged) << 3);
+    if !partitions.is_sorted_by(|left, right| left < right) {
+        return Err(DecodeError::NotCanonical { what });
+    }
+    Ok(())
 }
 
-fn read_told(reader: &mut Decoder<'_>) -> Result<MemberFacts, DecodeError> {
-    let mut told = MemberFacts {
-        node: NodeId(reader.u64()?),
-        generation: Generation(reader.varint()?),
-        version: reader.varint()?,
-        facts: NodeFacts {
-            actor: ActorId(reader.u64()?),
-            boot: reader.varint()?,
-            epoch: reader.varint()?,
-            format_level: reader.varint_u16("format level")?,
-            disk_used_bytes: reader.varint()?,
-            disk_total_bytes: reader.varint()?,
-            hinted: read_hinted(reader)?,
-            run: reader.u64()?,
-            tick_bound: Tick(reader.u64()?),
-            trust: read_trust(reader)?,
+impl Field for NodeFacts {
+    const BYTES_MIN: usize = 8 + 5 + 1 + 8 + 8 + 1 + 1;
+
+    fn write(&self, to: &mut Encoder) {
+        self.actor.write(to);
+        to.varint(self.boot);
+        to.varint(self.epoch);
+        to.varint(u64::from(self.format_level));
+        to.varint(self.disk_used_bytes);
+        to.varint(self.disk_total_bytes);
+        self.hinted.write(to);
+        to.u64(self.run);
+        self.tick_bound.write(to);
+        self.trust.write(to);
+        to.u8(u8::from(self.is_ending)
+            | u8::from(self.pieces.holds_strays) << 1
+            | u8::from(self.pieces.is_refilling) << 2
+            | u8::from(self.pieces.is_damaged) << 3);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let mut facts = Self {
+            actor: Field::read(from)?,
+            boot: from.varint()?,
+            epoch: from.varint()?,
+            format_level: from.varint_u16("format level")?,
+            disk_used_bytes: from.varint()?,
+            disk_total_bytes: from.varint()?,
+            hinted: Field::read(from)?,
+            run: from.u64()?,
+            tick_bound: Field::read(from)?,
+            trust: Field::read(from)?,
             is_ending: false,
             pieces: PieceFacts::default(),
-        },
-    };
-    // Every release drops a datagram with an unknown flag, so a new flag needs a new format level on all members.
-    let flags = reader.u8()?;
-    if flags >> 4 != 0 {
-        let what = "set of flags";
-        return Err(DecodeError::BadTag { what, tag: flags });
-    }
-    told.facts.is_ending = flags & 1 != 0;
-    told.facts.pieces.holds_strays = flags & 2 != 0;
-    told.facts.pieces.is_refilling = flags & 4 != 0;
-    told.facts.pieces.is_damaged = flags & 8 != 0;
-    Ok(told)
-}
-
-fn read_trust(reader: &mut Decoder<'_>) -> Result<Trust, DecodeError> {
-    match reader.u8()? {
-        0 => Ok(Trust::Sound),
-        1 => Ok(Trust::Unconfirmed),
-        2 => Ok(Trust::Filling),
-        tag => Err(DecodeError::BadTag { what: "trust", tag }),
-    }
-}
-
-fn read_hinted(reader: &mut Decoder<'_>) -> Result<Hinted, DecodeError> {
-    match reader.u8()? {
-        0 => {
-            let partitions = read_list(reader, HINTED_MAX, |reader| Ok(Partition(reader.u16()?)))?;
-            if partitions.is_sorted_by(|left, right| left < right) {
-                Ok(Hinted::Only(partitions))
-            } else {
-                Err(DecodeError::NotCanonical {
-                    what: "list of partitions",
-                })
-            }
+        };
+        // Every release drops a datagram with an unknown flag, so a new flag needs a new format level on all members.
+        let flags = from.u8()?;
+        if flags >> 4 != 0 {
+            let what = "set of flags";
+            return Err(DecodeError::BadTag { what, tag: flags });
         }
-        1 => Ok(Hinted::Many),
-        tag => Err(DecodeError::BadTag {
-            what: "list of hints",
-            tag,
-        }),
+        facts.is_ending = flags & 1 != 0;
+        facts.pieces.holds_strays = flags & 2 != 0;
+        facts.pieces.is_refilling = flags & 4 != 0;
+        facts.pieces.is_damaged = flags & 8 != 0;
+        Ok(facts)
     }
 }
 
-pub(crate) fn write_mark(writer: &mut Encoder, mark: &MaintenanceMark) {
-    writer.u64(mark.node.0);
-    writer.flag(mark.on);
-    writer.varint(mark.at_ms);
-    writer.u64(mark.by.0);
-}
+/// A generation as a varint. The SWIM library's part of the datagram has it at a fixed length.
+struct ShortGeneration;
 
-pub(crate) fn read_mark(reader: &mut Decoder<'_>) -> Result<MaintenanceMark, DecodeError> {
-    Ok(MaintenanceMark {
-        node: NodeId(reader.u64()?),
-        on: reader.flag("maintenance")?,
-        at_ms: reader.varint()?,
-        by: NodeId(reader.u64()?),
-    })
+impl Encoding<Generation> for ShortGeneration {
+    const BYTES_MIN: usize = 1;
+
+    fn write(&self, generation: &Generation, to: &mut Encoder) {
+        to.varint(generation.0);
+    }
+
+    fn read(&self, from: &mut Decoder<'_>) -> Result<Generation, DecodeError> {
+        from.varint().map(Generation)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::ids::{ActorId, NodeId, Tick};
     use alloc::vec;
 
     fn told(node: u64, number: u64, hinted: Hinted) -> MemberFacts {
@@ -355,9 +319,9 @@ mod tests {
                 is_damaged,
             };
             let mut writer = Encoder::default();
-            write_told(&mut writer, &told);
+            told.write(&mut writer);
             assert_eq!(writer.as_slice().last(), Some(&byte));
-            assert_eq!(read_told(&mut Decoder::over_slice(writer.as_slice())), Ok(told));
+            assert_eq!(MemberFacts::read(&mut Decoder::over_slice(writer.as_slice())), Ok(told));
         }
     }
 

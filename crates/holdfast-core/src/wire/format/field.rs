@@ -3,6 +3,7 @@
 //! Ids have a fixed length, and are written big endian in full. They are random, so a varint would save nothing.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
@@ -11,6 +12,9 @@ use crate::types::ids::{
     ActorId, BucketId, ChunkId, ClusterId, Dot, NodeId, PartId, Partition, Position, RequestId, Tick, UploadId,
     VersionId,
 };
+use crate::wire::format::encoding::{Encoding, Fallible, Limited, ListOf, Optional, Plain};
+use crate::wire::format::limit::OBJECT_KEY_BYTES_MAX;
+use crate::wire::format::table::in_order;
 
 /// A value with one encoding, whatever message or row it stands in.
 pub trait Field: Sized {
@@ -22,85 +26,74 @@ pub trait Field: Sized {
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError>;
 }
 
-macro_rules! fixed {
-    ($($name:ident: $method:ident, $bytes:literal;)*) => {
-        $(impl Field for $name {
-            const BYTES_MIN: usize = $bytes;
+macro_rules! numbers {
+    ($($number:ident),+) => {$(
+        impl Field for $number {
+            const BYTES_MIN: usize = size_of::<Self>();
 
             fn write(&self, to: &mut Encoder) {
-                to.$method(self.0);
+                to.$number(*self);
             }
 
             fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-                from.$method().map(Self)
-            }
-        })*
-    };
-}
-
-fixed! {
-    NodeId: u64, 8;
-    ActorId: u64, 8;
-    BucketId: u64, 8;
-    Position: u64, 8;
-    Tick: u64, 8;
-    ClusterId: u128, 16;
-    RequestId: u128, 16;
-    PartId: u128, 16;
-    UploadId: u128, 16;
-    VersionId: u128, 16;
-    Partition: u16, 2;
-}
-
-/// Implements [`Field`] for a struct by encoding its fields in the given order, which is part of the format.
-macro_rules! in_order {
-    ($($name:ident, $bytes_min:literal: $($field:ident),+;)+) => {$(
-        impl Field for $name {
-            const BYTES_MIN: usize = $bytes_min;
-
-            fn write(&self, to: &mut Encoder) {
-                $(self.$field.write(to);)+
-            }
-
-            fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-                Ok(Self { $($field: Field::read(from)?),+ })
+                from.$number()
             }
         }
     )+};
 }
-pub(crate) use in_order;
 
-impl Field for Dot {
-    const BYTES_MIN: usize = 24;
+numbers!(u8, u16, u32, u64, u128);
 
-    fn write(&self, to: &mut Encoder) {
-        self.actor.write(to);
-        self.life.write(to);
-        self.tick.write(to);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            actor: Field::read(from)?,
-            life: Field::read(from)?,
-            tick: Field::read(from)?,
-        })
-    }
+in_order! {
+    NodeId: 0;
+    ActorId: 0;
+    BucketId: 0;
+    Position: 0;
+    Tick: 0;
+    ClusterId: 0;
+    RequestId: 0;
+    PartId: 0;
+    UploadId: 0;
+    VersionId: 0;
+    Partition: 0;
+    Dot: actor, life, tick;
+    ChunkId: part, index;
 }
 
-impl Field for ChunkId {
-    const BYTES_MIN: usize = 20;
+/// Gives types the encoding that every format uses for them, unless it names another.
+macro_rules! by_default {
+    ($(<$($parameter:ident),*> $type:ty, $bytes_min:expr => $encoding:expr;)+) => {$(
+        impl<$($parameter: Field),*> Field for $type {
+            const BYTES_MIN: usize = $bytes_min;
+
+            fn write(&self, to: &mut Encoder) {
+                Encoding::write(&$encoding, self, to);
+            }
+
+            fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+                Encoding::read(&$encoding, from)
+            }
+        }
+    )+};
+}
+
+by_default! {
+    <> String, 1 => Limited("key", OBJECT_KEY_BYTES_MAX);
+    <T> Vec<T>, 1 => ListOf(Plain);
+    <T> Option<T>, 1 => Optional(Plain);
+    <T, Error> Result<T, Error>, 1 => Fallible(Plain);
+    <A, B> (A, B), A::BYTES_MIN + B::BYTES_MIN => (Plain, Plain);
+}
+
+impl<const LENGTH: usize> Field for [u8; LENGTH] {
+    const BYTES_MIN: usize = LENGTH;
 
     fn write(&self, to: &mut Encoder) {
-        self.part.write(to);
-        to.u32(self.index);
+        to.raw(self);
     }
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            part: Field::read(from)?,
-            index: from.u32()?,
-        })
+        from.array()
     }
 }
 
@@ -130,37 +123,6 @@ impl Field for Context {
             context.add(dot);
         }
         Ok(context)
-    }
-}
-
-impl<T: Field> Field for Vec<T> {
-    const BYTES_MIN: usize = 1;
-
-    fn write(&self, to: &mut Encoder) {
-        write_list(to, self);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        read_all(from, T::BYTES_MIN, T::read)
-    }
-}
-
-impl<T: Field> Field for Option<T> {
-    const BYTES_MIN: usize = 1;
-
-    fn write(&self, to: &mut Encoder) {
-        to.flag(self.is_some());
-        if let Some(value) = self {
-            value.write(to);
-        }
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(if from.flag("option")? {
-            Some(T::read(from)?)
-        } else {
-            None
-        })
     }
 }
 
@@ -194,31 +156,6 @@ impl Field for () {
     }
 }
 
-impl<A: Field, B: Field> Field for (A, B) {
-    const BYTES_MIN: usize = A::BYTES_MIN + B::BYTES_MIN;
-
-    fn write(&self, to: &mut Encoder) {
-        self.0.write(to);
-        self.1.write(to);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok((Field::read(from)?, Field::read(from)?))
-    }
-}
-
-impl Field for u64 {
-    const BYTES_MIN: usize = 8;
-
-    fn write(&self, to: &mut Encoder) {
-        to.u64(*self);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        from.u64()
-    }
-}
-
 impl Field for bool {
     const BYTES_MIN: usize = 1;
 
@@ -240,34 +177,5 @@ impl<T: Field> Field for Box<T> {
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         T::read(from).map(Self::new)
-    }
-}
-
-/// The byte that marks an optional field which a later format level has inserted before a value. No such value begins
-/// with this byte. If the field is absent, the encoding is the one that earlier programs know.
-const ADDED: u8 = 0xff;
-
-pub(crate) fn write_added<T: Field>(to: &mut Encoder, added: Option<&T>) {
-    if let Some(added) = added {
-        to.u8(ADDED);
-        added.write(to);
-    }
-}
-
-/// Reads what [`write_added`] wrote.
-pub(crate) fn read_added<T: Field>(from: &mut Decoder<'_>) -> Result<Option<T>, DecodeError> {
-    from.takes(ADDED).then(|| T::read(from)).transpose()
-}
-
-/// Like [`write_added`], but omits the field if it has its default value.
-pub(crate) fn write_unless_default<T: Field + Default + PartialEq>(to: &mut Encoder, added: &T) {
-    write_added(to, Some(added).filter(|added| **added != T::default()));
-}
-
-/// Reads what [`write_unless_default`] wrote.
-pub(crate) fn read_or_default<T: Field + Default + PartialEq>(from: &mut Decoder<'_>) -> Result<T, DecodeError> {
-    match read_added(from)? {
-        Some(added) if added == T::default() => Err(DecodeError::NotCanonical { what: "added field" }),
-        added => Ok(added.unwrap_or_default()),
     }
 }

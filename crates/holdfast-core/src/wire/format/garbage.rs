@@ -39,15 +39,10 @@ pub fn garbage_since(row: &[u8]) -> Option<u64> {
 
 pub fn decode_garbage(row: impl AsRef<[u8]>) -> Result<GarbageBody, DecodeError> {
     let mut reader = Decoder::over_slice(row.as_ref());
-    match reader.u8()? {
-        DEAD_VERSION => Ok(GarbageBody {
-            since_ms: reader.u64()?,
-            homes: reader.u8()?,
-            manifest: decode_manifest(reader.take_rest())?,
-        }),
-        version => Err(DecodeError::UnknownVersion {
-            what: "dead body",
-            version,
-        }),
-    }
+    reader.version("dead body", DEAD_VERSION)?;
+    Ok(GarbageBody {
+        since_ms: reader.u64()?,
+        homes: reader.u8()?,
+        manifest: decode_manifest(reader.take_rest())?,
+    })
 }

@@ -72,10 +72,7 @@ fn write_owed(to: &mut Encoder, owed: &[NodeId]) {
 }
 
 fn read_owed(from: &mut Decoder<'_>) -> Result<Vec<NodeId>, DecodeError> {
-    match from.u8()? {
-        HINT_VERSION => {}
-        version => return Err(DecodeError::UnknownVersion { what: "hint", version }),
-    }
+    from.version("hint", HINT_VERSION)?;
     let owed = Vec::<NodeId>::read(from)?;
     if !owed.is_sorted_by(|a, b| a < b) {
         return Err(DecodeError::NotCanonical { what: "hint" });

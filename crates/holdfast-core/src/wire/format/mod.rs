@@ -5,14 +5,15 @@
 //! files in `tests/golden` pin the bytes of each.
 //!
 //! On disk: `record`, `content`, `rows`, `hint`, `garbage`, `round`, `layout`. Between nodes: `message`,
-//! `datagram`, `swim`, `chord`. For clients: `context`, `salvage`. `field` and `limit` serve all formats, and
-//! `encoded` reads a record without decoding it.
+//! `datagram`, `swim`, `chord`. For clients: `context`, `salvage`. `table`, `field`, `encoding` and `limit` serve all
+//! formats, and `encoded` reads a record without decoding it.
 
 pub mod chord;
 pub mod content;
 pub mod context;
 pub mod datagram;
 pub mod encoded;
+mod encoding;
 pub mod field;
 pub mod garbage;
 pub mod hint;
@@ -25,4 +26,5 @@ pub mod round;
 pub mod rows;
 pub mod salvage;
 pub mod swim;
+mod table;
 pub mod versions;

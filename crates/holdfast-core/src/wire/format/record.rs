@@ -21,6 +21,7 @@ use crate::types::ids::{Dot, Life, RequestId, VersionId};
 use crate::types::record::{Record, Sibling};
 use crate::wire::format::content::ContentView;
 use crate::wire::format::field::Field;
+use crate::wire::format::table::in_order;
 
 /// First byte of the record of a null version.
 pub const RECORD_VERSION: u8 = 1;
@@ -43,6 +44,10 @@ pub struct RowLocal {
     pub life_boot: u64,
 }
 
+in_order! {
+    RowLocal: life, life_boot;
+}
+
 #[must_use]
 pub fn encode_record(record: &Record) -> Vec<u8> {
     let mut writer = Encoder::with_capacity(capacity_of(record));
@@ -61,8 +66,7 @@ pub fn decode_record(bytes: impl AsRef<[u8]>) -> Result<Record, DecodeError> {
 pub fn encode_row(local: RowLocal, record: &Record) -> Bytes {
     let mut writer = Encoder::with_capacity(ROW_LOCAL_BYTES + capacity_of(record));
     writer.u8(ROW_VERSION);
-    local.life.write(&mut writer);
-    writer.u64(local.life_boot);
+    local.write(&mut writer);
     record.write(&mut writer);
     Bytes::from(writer.into_vec())
 }
@@ -73,11 +77,6 @@ pub fn decode_row(row: impl AsRef<[u8]>) -> Result<(RowLocal, Record), DecodeErr
     let record = Record::read(&mut reader)?;
     reader.finish()?;
     Ok((local, record))
-}
-
-/// Reads this node's part of a row, without the record.
-pub fn decode_row_local(row: &[u8]) -> Result<RowLocal, DecodeError> {
-    read_local(&mut Decoder::over_slice(row))
 }
 
 /// The encoded record within a row, without decoding it.
@@ -107,13 +106,8 @@ pub fn bytes_digest(bytes: &[u8]) -> Digest {
 }
 
 fn read_local(reader: &mut Decoder<'_>) -> Result<RowLocal, DecodeError> {
-    match reader.u8()? {
-        ROW_VERSION => Ok(RowLocal {
-            life: Field::read(reader)?,
-            life_boot: reader.u64()?,
-        }),
-        version => Err(DecodeError::UnknownVersion { what: "row", version }),
-    }
+    reader.version("row", ROW_VERSION)?;
+    RowLocal::read(reader)
 }
 
 /// Estimates a record's encoded length. Only huge numbers exceed the estimate, so one allocation is enough.

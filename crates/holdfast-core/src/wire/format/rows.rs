@@ -15,11 +15,13 @@ use crate::types::bucket::{
 };
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::content::{INLINE_BYTES_MAX, Manifest, ManifestPart};
-use crate::types::ids::{ActorId, PartId, Tick, UploadId};
+use crate::types::ids::{ActorId, Tick};
 use crate::types::import::ImportState;
-use crate::wire::format::content::{read_headers, write_headers};
+use crate::wire::format::content::HEADERS;
+use crate::wire::format::encoding::{ETAG, NAME, Omitted, Varint};
 use crate::wire::format::field::Field;
-use crate::wire::format::limit::{ETAG_BYTES_MAX, EXTENSIONS_BYTES_MAX, NAME_BYTES_MAX, OBJECT_KEY_BYTES_MAX};
+use crate::wire::format::limit::EXTENSIONS_BYTES_MAX;
+use crate::wire::format::table::{in_order, tagged};
 use crate::wire::request::{ObjectCount, UploadInfo, UploadPart, UploadState};
 
 /// First byte of every manifest, upload, part, entry and counts row.
@@ -43,6 +45,55 @@ pub struct EntryRow {
     pub entry: RegistryEntry,
     /// The fields that newer programs have added to the entry. This program writes them back unchanged.
     pub extensions: Bytes,
+}
+
+in_order! {
+    Manifest: parts;
+    ManifestPart: id, number as Varint, size as Varint, chunk_bytes as Varint, checksums as HEADERS;
+    UploadInfo: id, key, state, headers as HEADERS, initiator as NAME, created_ms as Varint,
+        commit_deadline_ms as Varint;
+    UploadPart: number as Varint, part, size as Varint, chunk_bytes as Varint, etag as ETAG, checksums as HEADERS,
+        modified_ms as Varint;
+    PartRow: stamp, part;
+    ObjectCount: objects, bytes;
+}
+
+tagged! {
+    UploadState, "state of an upload":
+    0 Open;
+    1 Aborted;
+    2 Completed;
+}
+
+// The omitted fields follow only in those kinds of registry entries that have them.
+in_order! {
+    Bucket: name as NAME, settings, owner as NAME, created_ms as Varint, conflict, state, deletions as Varint,
+        access as Omitted(BucketAccess::default()), versions as Omitted(BucketVersions::default());
+    BucketOwnership: user, of_objects, acl;
+    AccessKey: id as NAME, secret as NAME, name as NAME, created_ms as Varint, state, policy as Omitted(None),
+        user as Omitted(None), boundary as Omitted(None), expires_s as Omitted(None), identity as Omitted(None);
+    KeyIdentity: stamp, user_stamp, details;
+    StoredSetting: name, value;
+}
+
+tagged! {
+    Conflict, "conflict setting":
+    0 Newest;
+    1 Siblings;
+}
+
+tagged! {
+    BucketState, "state of a bucket":
+    0 Live;
+    1 Deleted;
+    2 Deleting;
+}
+
+tagged! {
+    KeyState, "state of an access key":
+    0 Enabled;
+    1 Disabled;
+    2 Deleted;
 }
 
 #[must_use]
@@ -89,7 +140,7 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
         RegistryEntry::Bucket(bucket) => write_bucket_entry(&mut writer, bucket),
         RegistryEntry::Key(key) if key.needs_versions_level() => {
             writer.u8(if key.identity.is_some() { 10 } else { 9 });
-            write_access_key(&mut writer, key);
+            key.write(&mut writer);
             key.policy.write(&mut writer);
             key.user.write(&mut writer);
             key.boundary.write(&mut writer);
@@ -100,7 +151,7 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
         }
         RegistryEntry::Key(key @ AccessKey { user: Some(user), .. }) => {
             writer.u8(6);
-            write_access_key(&mut writer, key);
+            key.write(&mut writer);
             key.policy.write(&mut writer);
             user.write(&mut writer);
         }
@@ -110,17 +161,16 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
             },
         ) => {
             writer.u8(3);
-            write_access_key(&mut writer, key);
+            key.write(&mut writer);
             policy.write(&mut writer);
         }
         RegistryEntry::Key(key) => {
             writer.u8(1);
-            write_access_key(&mut writer, key);
+            key.write(&mut writer);
         }
         RegistryEntry::Setting(setting) => {
             writer.u8(4);
-            writer.str(&setting.name);
-            setting.value.write(&mut writer);
+            setting.write(&mut writer);
         }
     }
     writer.bytes(extensions);
@@ -135,24 +185,21 @@ pub fn decode_entry(bytes: impl AsRef<[u8]>) -> Result<RegistryEntry, DecodeErro
 /// Decodes a registry entry with its extensions.
 pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError> {
     let mut reader = Decoder::over_slice(bytes.as_ref());
-    read_version(&mut reader, "registry entry")?;
+    reader.version("registry entry", SIDE_VERSION)?;
     let kind = reader.u8()?;
     let entry = match kind {
         0 | 2 | 5 | 7 | 8 => RegistryEntry::Bucket(read_bucket_entry(&mut reader, kind)?),
-        1 => RegistryEntry::Key(read_access_key(&mut reader)?),
+        1 => RegistryEntry::Key(AccessKey::read(&mut reader)?),
         3 => {
-            let key = read_access_key(&mut reader)?;
+            let key = AccessKey::read(&mut reader)?;
             RegistryEntry::Key(AccessKey {
                 policy: Some(Field::read(&mut reader)?),
                 ..key
             })
         }
-        4 => RegistryEntry::Setting(StoredSetting {
-            name: reader.str("name of a setting", OBJECT_KEY_BYTES_MAX)?,
-            value: Field::read(&mut reader)?,
-        }),
+        4 => RegistryEntry::Setting(Field::read(&mut reader)?),
         6 => {
-            let key = read_access_key(&mut reader)?;
+            let key = AccessKey::read(&mut reader)?;
             RegistryEntry::Key(AccessKey {
                 policy: Field::read(&mut reader)?,
                 user: Some(Field::read(&mut reader)?),
@@ -160,7 +207,7 @@ pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError
             })
         }
         9 | 10 => {
-            let key = read_access_key(&mut reader)?;
+            let key = AccessKey::read(&mut reader)?;
             RegistryEntry::Key(AccessKey {
                 policy: Field::read(&mut reader)?,
                 user: Field::read(&mut reader)?,
@@ -205,17 +252,10 @@ pub fn encode<T: Field>(value: &T, capacity: usize) -> Vec<u8> {
 /// Reads what [`encode`] wrote.
 pub fn decode<T: Field>(what: &'static str, bytes: &[u8]) -> Result<T, DecodeError> {
     let mut reader = Decoder::over_slice(bytes);
-    read_version(&mut reader, what)?;
+    reader.version(what, SIDE_VERSION)?;
     let value = T::read(&mut reader)?;
     reader.finish()?;
     Ok(value)
-}
-
-fn read_version(reader: &mut Decoder<'_>, what: &'static str) -> Result<(), DecodeError> {
-    match reader.u8()? {
-        SIDE_VERSION => Ok(()),
-        version => Err(DecodeError::UnknownVersion { what, version }),
-    }
 }
 
 /// Encodes a policy or a setting's value. A registry entry is an inline body, which limits the length of both.
@@ -228,159 +268,6 @@ impl Field for Arc<str> {
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         from.text("policy", INLINE_BYTES_MAX).map(Self::from)
-    }
-}
-
-impl Field for KeyIdentity {
-    const BYTES_MIN: usize = 17;
-
-    fn write(&self, to: &mut Encoder) {
-        to.u64(self.stamp);
-        to.u64(self.user_stamp);
-        self.details.write(to);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            stamp: from.u64()?,
-            user_stamp: from.u64()?,
-            details: Field::read(from)?,
-        })
-    }
-}
-
-impl Field for ObjectCount {
-    const BYTES_MIN: usize = 16;
-
-    fn write(&self, to: &mut Encoder) {
-        to.u64(self.objects);
-        to.u64(self.bytes);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            objects: from.u64()?,
-            bytes: from.u64()?,
-        })
-    }
-}
-
-impl Field for Manifest {
-    const BYTES_MIN: usize = 1;
-
-    fn write(&self, to: &mut Encoder) {
-        self.parts.write(to);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            parts: Field::read(from)?,
-        })
-    }
-}
-
-impl Field for ManifestPart {
-    const BYTES_MIN: usize = PartId::BYTES_MIN + 1 + 1 + 1 + 1;
-
-    fn write(&self, to: &mut Encoder) {
-        self.id.write(to);
-        to.varint(u64::from(self.number));
-        to.varint(self.size);
-        to.varint(u64::from(self.chunk_bytes));
-        write_headers(to, &self.checksums);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            id: Field::read(from)?,
-            number: from.varint_u16("number of a part")?,
-            size: from.varint()?,
-            chunk_bytes: from.varint_u32("length of a chunk")?,
-            checksums: read_headers(from)?,
-        })
-    }
-}
-
-impl Field for UploadPart {
-    const BYTES_MIN: usize = PartId::BYTES_MIN + 6;
-
-    fn write(&self, to: &mut Encoder) {
-        to.varint(u64::from(self.number));
-        self.part.write(to);
-        to.varint(self.size);
-        to.varint(u64::from(self.chunk_bytes));
-        to.str(&self.etag);
-        write_headers(to, &self.checksums);
-        to.varint(self.modified_ms);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            number: from.varint_u16("number of a part")?,
-            part: Field::read(from)?,
-            size: from.varint()?,
-            chunk_bytes: from.varint_u32("length of a chunk")?,
-            etag: from.str("etag", ETAG_BYTES_MAX)?,
-            checksums: read_headers(from)?,
-            modified_ms: from.varint()?,
-        })
-    }
-}
-
-impl Field for PartRow {
-    const BYTES_MIN: usize = Tick::BYTES_MIN + ActorId::BYTES_MIN + UploadPart::BYTES_MIN;
-
-    fn write(&self, to: &mut Encoder) {
-        self.stamp.0.write(to);
-        self.stamp.1.write(to);
-        self.part.write(to);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            stamp: (Field::read(from)?, Field::read(from)?),
-            part: Field::read(from)?,
-        })
-    }
-}
-
-impl Field for UploadInfo {
-    const BYTES_MIN: usize = UploadId::BYTES_MIN + 6;
-
-    fn write(&self, to: &mut Encoder) {
-        self.id.write(to);
-        to.str(&self.key);
-        to.u8(match self.state {
-            UploadState::Open => 0,
-            UploadState::Aborted => 1,
-            UploadState::Completed => 2,
-        });
-        write_headers(to, &self.headers);
-        to.str(&self.initiator);
-        to.varint(self.created_ms);
-        to.varint(self.commit_deadline_ms);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            id: Field::read(from)?,
-            key: from.str("key", OBJECT_KEY_BYTES_MAX)?,
-            state: match from.u8()? {
-                0 => UploadState::Open,
-                1 => UploadState::Aborted,
-                2 => UploadState::Completed,
-                tag => {
-                    return Err(DecodeError::BadTag {
-                        what: "state of an upload",
-                        tag,
-                    });
-                }
-            },
-            headers: read_headers(from)?,
-            initiator: from.str("initiator", NAME_BYTES_MAX)?,
-            created_ms: from.varint()?,
-            commit_deadline_ms: from.varint()?,
-        })
     }
 }
 
@@ -453,15 +340,13 @@ fn kind_of(bucket: &Bucket) -> u8 {
 fn write_bucket_entry(to: &mut Encoder, bucket: &Bucket) {
     let (kind, access) = (kind_of(bucket), &bucket.access);
     to.u8(kind);
-    write_bucket(to, bucket);
+    bucket.write(to);
     if kind >= 2 {
         access.policy.write(to);
         access.public_access_block.write(to);
     }
     if kind >= 5 {
-        access.ownership.user.write(to);
-        access.ownership.of_objects.write(to);
-        access.ownership.acl.write(to);
+        access.ownership.write(to);
     }
     if kind >= 7 {
         to.u8(access.features);
@@ -472,17 +357,13 @@ fn write_bucket_entry(to: &mut Encoder, bucket: &Bucket) {
 }
 
 fn read_bucket_entry(from: &mut Decoder<'_>, kind: u8) -> Result<Bucket, DecodeError> {
-    let mut bucket = read_bucket(from)?;
+    let mut bucket = Bucket::read(from)?;
     if kind >= 2 {
         bucket.access.policy = Field::read(from)?;
         bucket.access.public_access_block = Field::read(from)?;
     }
     if kind >= 5 {
-        bucket.access.ownership = BucketOwnership {
-            user: Field::read(from)?,
-            of_objects: Field::read(from)?,
-            acl: Field::read(from)?,
-        };
+        bucket.access.ownership = Field::read(from)?;
     }
     if kind >= 7 {
         bucket.access.features = from.u8()?;
@@ -494,91 +375,4 @@ fn read_bucket_entry(from: &mut Decoder<'_>, kind: u8) -> Result<Bucket, DecodeE
     (kind_of(&bucket) == kind)
         .then_some(bucket)
         .ok_or(DecodeError::NotCanonical { what })
-}
-
-fn write_bucket(to: &mut Encoder, bucket: &Bucket) {
-    to.str(&bucket.name);
-    bucket.settings.write(to);
-    to.str(&bucket.owner);
-    to.varint(bucket.created_ms);
-    to.u8(match bucket.conflict {
-        Conflict::Newest => 0,
-        Conflict::Siblings => 1,
-    });
-    to.u8(match bucket.state {
-        BucketState::Live => 0,
-        BucketState::Deleted => 1,
-        BucketState::Deleting => 2,
-    });
-    to.varint(u64::from(bucket.deletions));
-}
-
-fn read_bucket(from: &mut Decoder<'_>) -> Result<Bucket, DecodeError> {
-    Ok(Bucket {
-        name: from.str("name of a bucket", NAME_BYTES_MAX)?,
-        settings: Field::read(from)?,
-        owner: from.str("owner of a bucket", NAME_BYTES_MAX)?,
-        created_ms: from.varint()?,
-        conflict: match from.u8()? {
-            0 => Conflict::Newest,
-            1 => Conflict::Siblings,
-            tag => {
-                return Err(DecodeError::BadTag {
-                    what: "conflict setting",
-                    tag,
-                });
-            }
-        },
-        state: match from.u8()? {
-            0 => BucketState::Live,
-            1 => BucketState::Deleted,
-            2 => BucketState::Deleting,
-            tag => {
-                return Err(DecodeError::BadTag {
-                    what: "state of a bucket",
-                    tag,
-                });
-            }
-        },
-        deletions: from.varint_u32("number of deletions")?,
-        access: BucketAccess::default(),
-        versions: BucketVersions::default(),
-    })
-}
-
-fn write_access_key(to: &mut Encoder, key: &AccessKey) {
-    to.str(&key.id);
-    to.str(&key.secret);
-    to.str(&key.name);
-    to.varint(key.created_ms);
-    to.u8(match key.state {
-        KeyState::Enabled => 0,
-        KeyState::Disabled => 1,
-        KeyState::Deleted => 2,
-    });
-}
-
-fn read_access_key(from: &mut Decoder<'_>) -> Result<AccessKey, DecodeError> {
-    Ok(AccessKey {
-        id: from.str("id of an access key", NAME_BYTES_MAX)?,
-        secret: from.str("secret of an access key", NAME_BYTES_MAX)?,
-        name: from.str("name of an access key", NAME_BYTES_MAX)?,
-        created_ms: from.varint()?,
-        state: match from.u8()? {
-            0 => KeyState::Enabled,
-            1 => KeyState::Disabled,
-            2 => KeyState::Deleted,
-            tag => {
-                return Err(DecodeError::BadTag {
-                    what: "state of an access key",
-                    tag,
-                });
-            }
-        },
-        policy: None,
-        user: None,
-        boundary: None,
-        expires_s: None,
-        identity: None,
-    })
 }

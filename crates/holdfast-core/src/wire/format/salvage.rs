@@ -9,8 +9,10 @@ use alloc::vec::Vec;
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::content::CHUNK_BYTES;
 use crate::types::erasure::PieceBody;
-use crate::wire::format::field::{Field, in_order, read_all};
+use crate::wire::format::encoding::Limited;
+use crate::wire::format::field::{Field, read_all};
 use crate::wire::format::rows::{decode, encode};
+use crate::wire::format::table::in_order;
 use crate::wire::message::Refusal;
 use crate::wire::salvage::{
     ChunkOffer, OldDisk, Recollection, RecordOffer, SalvageBatch, SalvageOffer, SalvageOutcome,
@@ -40,26 +42,9 @@ pub fn decode_outcomes(bytes: &[u8]) -> Result<Vec<SalvageOutcome>, DecodeError>
 }
 
 in_order! {
-    OldDisk, 3: layout, contacts, is_damaged;
-    Recollection, 26: record, born_ms, erased_ms, unlogged_until_ms;
-}
-
-impl Field for PieceBody {
-    const BYTES_MIN: usize = 6;
-
-    fn write(&self, to: &mut Encoder) {
-        self.piece.write(to);
-        self.checksums.write(to);
-        to.bytes(&self.bytes);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            piece: Field::read(from)?,
-            checksums: Field::read(from)?,
-            bytes: from.bytes("piece", CHUNK_BYTES as usize)?,
-        })
-    }
+    OldDisk: layout, contacts, is_damaged;
+    Recollection: record, born_ms, erased_ms, unlogged_until_ms;
+    PieceBody: piece, checksums, bytes as Limited("piece", CHUNK_BYTES as usize);
 }
 
 impl Field for SalvageBatch {

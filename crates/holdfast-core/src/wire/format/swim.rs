@@ -9,8 +9,9 @@ use bytes::{Buf, BufMut};
 use foca::{Codec, Header, Member, Message, State};
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
-use crate::types::ids::NodeId;
 use crate::types::member::identity::{Generation, GossipIdentity};
+use crate::wire::format::field::Field;
+use crate::wire::format::table::{in_order, tagged};
 
 /// The encoded length of a SWIM membership claim: identity, incarnation and state.
 const CLAIM_BYTES: usize = 8 + 8 + 2 + 1;
@@ -33,7 +34,7 @@ impl Codec<GossipIdentity> for SwimCodec {
 
     fn encode_header(&mut self, header: &Header<GossipIdentity>, buf: impl BufMut) -> Result<(), SwimError> {
         let mut writer = Encoder::with_capacity(56);
-        write_header(&mut writer, header);
+        header.write(&mut writer);
         put(&writer, buf)
     }
 
@@ -69,120 +70,51 @@ fn take<T>(mut buf: impl Buf, read: fn(&mut Decoder<'_>) -> Result<T, DecodeErro
     Ok(value)
 }
 
-fn write_identity(writer: &mut Encoder, identity: GossipIdentity) {
-    writer.u64(identity.node.0);
-    writer.u64(identity.generation.0);
+in_order! {
+    Generation: 0;
+    GossipIdentity: node, generation;
+    Header<GossipIdentity>: src, src_incarnation, dst, message;
 }
 
-fn read_identity(reader: &mut Decoder<'_>) -> Result<GossipIdentity, DecodeError> {
-    Ok(GossipIdentity {
-        node: NodeId(reader.u64()?),
-        generation: Generation(reader.u64()?),
-    })
+tagged! {
+    State, "member state":
+    1 Alive;
+    2 Suspect;
+    3 Down;
 }
 
-pub(crate) const fn state_tag(state: State) -> u8 {
-    match state {
-        State::Alive => 1,
-        State::Suspect => 2,
-        State::Down => 3,
-    }
-}
-
-pub(crate) const fn read_state(tag: u8) -> Result<State, DecodeError> {
-    match tag {
-        1 => Ok(State::Alive),
-        2 => Ok(State::Suspect),
-        3 => Ok(State::Down),
-        tag => Err(DecodeError::BadTag {
-            what: "member state",
-            tag,
-        }),
-    }
+tagged! {
+    Message<GossipIdentity>, "gossip message":
+    0 Ping(probe_number);
+    1 Ack(probe_number);
+    2 PingReq { probe_number, target };
+    3 IndirectPing { probe_number, origin };
+    4 IndirectAck { probe_number, target };
+    5 ForwardedAck { probe_number, origin };
+    6 Announce;
+    7 Feed;
+    8 Gossip;
+    9 Broadcast;
+    10 TurnUndead;
 }
 
 fn write_claim(writer: &mut Encoder, claim: &Member<GossipIdentity>) {
-    write_identity(writer, *claim.id());
+    claim.id().write(writer);
     writer.u16(claim.incarnation());
-    writer.u8(state_tag(claim.state()));
+    claim.state().write(writer);
 }
 
 fn read_claim(reader: &mut Decoder<'_>) -> Result<Member<GossipIdentity>, DecodeError> {
-    let identity = read_identity(reader)?;
-    let incarnation = reader.u16()?;
-    let state = read_state(reader.u8()?)?;
-    Ok(Member::new(identity, incarnation, state))
+    Ok(Member::new(Field::read(reader)?, reader.u16()?, Field::read(reader)?))
 }
 
-fn write_header(writer: &mut Encoder, header: &Header<GossipIdentity>) {
-    write_identity(writer, header.src);
-    writer.u16(header.src_incarnation);
-    write_identity(writer, header.dst);
-    let (tag, probe, third) = match &header.message {
-        Message::Ping(probe) => (0, Some(*probe), None),
-        Message::Ack(probe) => (1, Some(*probe), None),
-        Message::PingReq { target, probe_number } => (2, Some(*probe_number), Some(*target)),
-        Message::IndirectPing { origin, probe_number } => (3, Some(*probe_number), Some(*origin)),
-        Message::IndirectAck { target, probe_number } => (4, Some(*probe_number), Some(*target)),
-        Message::ForwardedAck { origin, probe_number } => (5, Some(*probe_number), Some(*origin)),
-        Message::Announce => (6, None, None),
-        Message::Feed => (7, None, None),
-        Message::Gossip => (8, None, None),
-        Message::Broadcast => (9, None, None),
-        Message::TurnUndead => (10, None, None),
-    };
-    writer.u8(tag);
-    if let Some(probe) = probe {
-        writer.u8(probe);
-    }
-    if let Some(third) = third {
-        write_identity(writer, third);
-    }
-}
-
+/// Reads a header, and refuses foca's broadcast: Holdfast sends members' facts outside foca's messages.
 fn read_header(reader: &mut Decoder<'_>) -> Result<Header<GossipIdentity>, DecodeError> {
-    let src = read_identity(reader)?;
-    let src_incarnation = reader.u16()?;
-    let dst = read_identity(reader)?;
-    let tag = reader.u8()?;
-    let probe_number = if tag < 6 { reader.u8()? } else { 0 };
-    let message = match tag {
-        0 => Message::Ping(probe_number),
-        1 => Message::Ack(probe_number),
-        2 => Message::PingReq {
-            target: read_identity(reader)?,
-            probe_number,
-        },
-        3 => Message::IndirectPing {
-            origin: read_identity(reader)?,
-            probe_number,
-        },
-        4 => Message::IndirectAck {
-            target: read_identity(reader)?,
-            probe_number,
-        },
-        5 => Message::ForwardedAck {
-            origin: read_identity(reader)?,
-            probe_number,
-        },
-        6 => Message::Announce,
-        7 => Message::Feed,
-        8 => Message::Gossip,
-        10 => Message::TurnUndead,
-        // Refuses tag 9, foca's broadcast, too: Holdfast sends members' facts outside foca's messages.
-        tag => {
-            return Err(DecodeError::BadTag {
-                what: "gossip message",
-                tag,
-            });
-        }
-    };
-    Ok(Header {
-        src,
-        src_incarnation,
-        dst,
-        message,
-    })
+    let header = Header::<GossipIdentity>::read(reader)?;
+    if header.message == Message::Broadcast {
+        return Err(DecodeError::Unsupported { what: "gossip message" });
+    }
+    Ok(header)
 }
 
 /// The third member of an indirect SWIM probe, besides the message's sender and receiver.
@@ -208,7 +140,7 @@ pub(crate) fn screen(
     let mut reader = Decoder::over_slice(message);
     let header = read_header(&mut reader)?;
     let mut screened = Encoder::with_capacity(message.len());
-    write_header(&mut screened, &header);
+    header.write(&mut screened);
     if reader.remaining() > 0 {
         let count = usize::from(reader.u16()?);
         if reader.remaining() != count * CLAIM_BYTES {
@@ -229,6 +161,7 @@ pub(crate) fn screen(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::ids::NodeId;
 
     const fn identity(node: u64, generation: u64) -> GossipIdentity {
         GossipIdentity {
@@ -245,7 +178,7 @@ mod tests {
             dst: identity(4, 5),
             message,
         };
-        write_header(&mut writer, &header);
+        header.write(&mut writer);
         writer.u16(claims.len() as u16);
         for claim in claims {
             write_claim(&mut writer, claim);

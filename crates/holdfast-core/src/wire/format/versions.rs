@@ -4,15 +4,17 @@ use bytes::Bytes;
 
 use crate::types::amendment::{Amender, Amendment, Change};
 use crate::types::bucket::{AttributeStore, BucketVersions};
-use crate::types::codec::{DecodeError, Decoder, Encoder};
+use crate::types::codec::DecodeError;
 use crate::types::ids::Dot;
 use crate::types::import::{ImportedValue, ImportedVersion};
 use crate::types::lock::{DefaultRetention, Retention, RetentionMode, RetentionPeriod};
 use crate::types::version::{VersionQuestion, VersionRank};
-use crate::wire::format::content::{read_headers, write_headers};
+use crate::wire::format::content::HEADERS;
 use crate::wire::format::encoded::EncodedRecord;
-use crate::wire::format::field::{Field, in_order};
-use crate::wire::format::limit::{ETAG_BYTES_MAX, HEADER_BYTES_MAX};
+use crate::wire::format::encoding::{ETAG, Limited};
+use crate::wire::format::field::Field;
+use crate::wire::format::limit::HEADER_BYTES_MAX;
+use crate::wire::format::table::{in_order, tagged};
 use crate::wire::message::VersionsHeld;
 
 /// The first row of a key in the index of versions (rule V3).
@@ -27,15 +29,15 @@ pub struct NewestRow {
 }
 
 in_order! {
-    NewestRow, 33: records, highest, newest;
-    VersionRank, 40: dot, version;
-    VersionQuestion, 2: asked, skipped;
-    VersionsHeld, 10: highest, newest, copies;
-    Amendment, 36: version, sibling, change, bypasses_governance, by;
-    Retention, 9: mode, until_ms;
-    DefaultRetention, 6: mode, period;
-    ImportedVersion, 33: version, tick, date_ms, value;
-    BucketVersions, 10: changed_in, default_retention, attributes;
+    NewestRow: records, highest, newest;
+    VersionRank: dot, version;
+    VersionQuestion: asked, skipped;
+    VersionsHeld: highest, newest, copies;
+    Amendment: version, sibling, change, bypasses_governance, by;
+    Retention: mode, until_ms;
+    DefaultRetention: mode, period;
+    ImportedVersion: version, tick, date_ms, value;
+    BucketVersions: changed_in, default_retention, attributes;
 }
 
 /// The bytes of [`NewestRow::newest`] in an encoded row, without decoding it.
@@ -48,148 +50,43 @@ pub(crate) fn decode_ranked(row: &[u8]) -> Result<EncodedRecord, DecodeError> {
     EncodedRecord::read_all(Bytes::copy_from_slice(row))
 }
 
-impl Field for RetentionMode {
-    const BYTES_MIN: usize = 1;
-
-    fn write(&self, to: &mut Encoder) {
-        to.flag(*self == Self::Compliance);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        let is_compliance = from.flag("mode of retention")?;
-        Ok(if is_compliance {
-            Self::Compliance
-        } else {
-            Self::Governance
-        })
-    }
+tagged! {
+    RetentionMode, "mode of retention":
+    0 Governance;
+    1 Compliance;
 }
 
-impl Field for RetentionPeriod {
-    const BYTES_MIN: usize = 5;
-
-    fn write(&self, to: &mut Encoder) {
-        let (Self::Days(count) | Self::Years(count)) = self;
-        to.flag(matches!(self, Self::Years(_)));
-        to.u32(*count);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        let unit = if from.flag("unit of retention")? {
-            Self::Years
-        } else {
-            Self::Days
-        };
-        from.u32().map(unit)
-    }
+tagged! {
+    RetentionPeriod, "unit of retention":
+    0 Days(count);
+    1 Years(count);
 }
 
-impl Field for AttributeStore {
-    const BYTES_MIN: usize = 1;
-
-    fn write(&self, to: &mut Encoder) {
-        match self {
-            Self::Beside => to.u8(0),
-            Self::Moving { since_ms } | Self::Moved { since_ms } => {
-                to.u8(if matches!(self, Self::Moving { .. }) { 1 } else { 2 });
-                to.u64(*since_ms);
-            }
-        }
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        match from.u8()? {
-            0 => Ok(Self::Beside),
-            1 => Ok(Self::Moving { since_ms: from.u64()? }),
-            2 => Ok(Self::Moved { since_ms: from.u64()? }),
-            tag => Err(DecodeError::BadTag {
-                what: "store of attributes",
-                tag,
-            }),
-        }
-    }
+tagged! {
+    AttributeStore, "store of attributes":
+    0 Beside;
+    1 Moving { since_ms };
+    2 Moved { since_ms };
 }
 
-impl Field for Change {
-    const BYTES_MIN: usize = 2;
-
-    fn write(&self, to: &mut Encoder) {
-        match self {
-            Self::Tags(value) | Self::Acl(value) => {
-                to.flag(matches!(self, Self::Acl(_)));
-                to.str(value);
-            }
-            Self::Retention(retention) => {
-                to.u8(2);
-                retention.write(to);
-            }
-            Self::LegalHold(is_on) => {
-                to.u8(3);
-                to.flag(*is_on);
-            }
-        }
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        match from.u8()? {
-            0 => from.str("tags", HEADER_BYTES_MAX).map(Self::Tags),
-            1 => from.str("ACL", HEADER_BYTES_MAX).map(Self::Acl),
-            2 => Field::read(from).map(Self::Retention),
-            3 => from.flag("legal hold").map(Self::LegalHold),
-            tag => Err(DecodeError::BadTag { what: "amendment", tag }),
-        }
-    }
+tagged! {
+    Change, "amendment":
+    0 Tags(tags as Limited("tags", HEADER_BYTES_MAX));
+    1 Acl(acl as Limited("ACL", HEADER_BYTES_MAX));
+    2 Retention(retention);
+    3 LegalHold(is_on);
 }
 
-impl Field for Amender {
-    const BYTES_MIN: usize = 1;
-
-    fn write(&self, to: &mut Encoder) {
-        to.u8(*self as u8);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        match from.u8()? {
-            0 => Ok(Self::Client),
-            1 => Ok(Self::Migration),
-            2 => Ok(Self::Import),
-            tag => Err(DecodeError::BadTag { what: "amender", tag }),
-        }
-    }
+tagged! {
+    Amender, "amender":
+    0 Client;
+    1 Migration;
+    2 Import;
 }
 
-impl Field for ImportedValue {
-    const BYTES_MIN: usize = 1;
-
-    fn write(&self, to: &mut Encoder) {
-        match self {
-            Self::Deletion => to.u8(0),
-            Self::Object { etag, headers, body } => {
-                to.u8(1);
-                to.str(etag);
-                write_headers(to, headers);
-                body.write(to);
-            }
-            Self::Marker { headers } => {
-                to.u8(2);
-                write_headers(to, headers);
-            }
-        }
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        match from.u8()? {
-            0 => Ok(Self::Deletion),
-            1 => Ok(Self::Object {
-                etag: from.str("etag", ETAG_BYTES_MAX)?,
-                headers: read_headers(from)?,
-                body: Field::read(from)?,
-            }),
-            2 => read_headers(from).map(|headers| Self::Marker { headers }),
-            tag => Err(DecodeError::BadTag {
-                what: "imported value",
-                tag,
-            }),
-        }
-    }
+tagged! {
+    ImportedValue, "imported value":
+    0 Deletion;
+    1 Object { etag as ETAG, headers as HEADERS, body };
+    2 Marker { headers as HEADERS };
 }

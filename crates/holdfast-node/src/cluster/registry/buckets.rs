@@ -14,7 +14,7 @@ use holdfast_core::types::ids::{BucketId, NodeId, RequestId, Tick};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::lock::DefaultRetention;
 use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault, RegistryRow};
-use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFault};
+use holdfast_core::wire::request::{Answer, ReadFault, StateChange, WriteError, WriteFault};
 
 use crate::clock::unix_ms;
 use crate::cluster::registry::{ChangedEntry, unread, versioned_since};
@@ -242,7 +242,7 @@ impl ClusterClient {
     }
 
     /// Deletes a bucket that holds no object and no open upload. Returns the node that coordinated
-    /// the write.
+    /// the write, once the deletion holds everywhere.
     pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<NodeId, DeleteBucketFault> {
         let system = self.system().await.map_err(DeleteBucketFault::Read)?;
         let (client, mut deletion) = (self.clone(), BucketDeletion::new(system, bucket.clone()));
@@ -255,13 +255,17 @@ impl ClusterClient {
                     .handle(RequestId(random_u128()), WRITE_DEADLINE_MS, deletion.request())
                     .await;
                 let answer = answer.ok_or(DeleteBucketFault::Read(ReadFault::Overloaded))?;
+                let tick = tick_of_row(&answer);
                 if let Some(result) = deletion.answered(answer) {
                     // Caches the bucket's row only on success: a failed deletion may have read it long before
                     // `sent_at`.
                     if result.is_ok() {
                         let entry = RegistryEntry::Bucket(deletion.bucket().clone());
                         client.inner.handler.note_entry(&entry, sent_at);
-                        tokio::spawn(client.clear_settings(id));
+                        tokio::spawn(client.clone().clear_settings(id));
+                        // We wait for the lease holders even if another request has deleted the bucket, as older
+                        // leases may still run.
+                        client.await_holders(&entry.row_key(), tick).await;
                     }
                     return result;
                 }
@@ -271,6 +275,15 @@ impl ClusterClient {
             state: StateChange::Unknown,
             fault: WriteFault::Overloaded,
         })))
+    }
+}
+
+/// The tick of the write that an answer shows for a registry row. A successful deletion ends with such an answer.
+fn tick_of_row(answer: &Answer) -> Tick {
+    match answer {
+        Answer::Put(outcome) => outcome.dot.tick,
+        Answer::Got(got) => got.record.visible().map(|row| row.dot.tick).unwrap_or_default(),
+        _ => Tick::default(),
     }
 }
 

@@ -72,7 +72,7 @@ impl World {
     }
 
     /// A stand-in that has a sound copy, or is writing one, owes it to a present home until that has stored the chunk,
-    /// or a row of its worklist has replaced the hint.
+    /// or a readable row of its worklist has replaced the hint.
     fn check_struck_off(&self, member: usize, chunk: Chunk, home: NodeId) -> Option<String> {
         let (of, (partition, id), number) = (&self.members[member], chunk, self.number_of(home)?);
         let Process::Up(node) = &of.process else { return None };
@@ -81,7 +81,7 @@ impl World {
             None => of.disk.worklists.awaited_write(Space::ChunkHints, id)?.clone(),
         };
         let copies = n_of_any(&node.registry(), header.owner.bucket)?;
-        let is_listed = of.disk.store.get(Space::Strays, &row_of_chunk(chunk)) != Ok(None);
+        let is_listed = matches!(of.disk.store.get(Space::Strays, &row_of_chunk(chunk)), Ok(Some(_)));
         let is_owed = Placement::of_chunk(node.layout(), id, copies).is_home(home) && !self.has_stored(number, chunk);
         (is_owed && !is_listed).then(|| {
             let chunk = trace_text::chunk(id);

@@ -13,6 +13,7 @@ use holdfast_core::types::member::facts::{NodeFacts, Trust};
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::{Envelope, Message, OpId, WritePurpose};
 use holdfast_core::wire::piece_message::{MakeOutcome, PieceReply};
+use holdfast_core::wire::pull_message::PullReply;
 use holdfast_core::wire::request::SALVAGE_READ;
 use holdfast_core::wire::round_message::RoundReply;
 
@@ -161,6 +162,11 @@ impl Conduct {
                 is_unconfirmed && write.purpose != WritePurpose::Commit && write.stands_for.is_empty(),
                 "spreads its rows",
             ),
+            Message::PullReply { reply, .. } => match &**reply {
+                PullReply::Records(fetched) => (is_unconfirmed && !fetched.records.is_empty(), "spreads its rows"),
+                PullReply::Held(marks) => (is_unconfirmed && marks.contains(&true), "confirms a record"),
+                PullReply::Pending => return None,
+            },
             Message::Compare { .. } | Message::CompareReply { result: Ok(_), .. } => {
                 (is_unconfirmed, "compares its rows")
             }

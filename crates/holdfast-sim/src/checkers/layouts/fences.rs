@@ -16,6 +16,7 @@ use holdfast_core::types::storage::{Storage, WriteSeq};
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::{Envelope, Message, MessageHeader, OpId, WritePurpose};
 use holdfast_core::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest};
+use holdfast_core::wire::pull_message::{PullReply, PullRequest};
 use holdfast_core::wire::round_message::{RoundReply, RoundRequest};
 
 use crate::judgements::Judgement;
@@ -49,6 +50,7 @@ impl Exchange {
             | Message::ReadMultipart { op, .. }
             | Message::Count { op, .. }
             | Message::Compare { op, .. } => (*op, Self::Read),
+            Message::Pull { op, ask } if matches!(**ask, PullRequest::Fetch(_)) => (*op, Self::Read),
             Message::Round { op, .. } => (*op, Self::Round),
             Message::WriteMultipart { op, .. } => (*op, Self::Multipart),
             Message::GcRequest { op, .. } => (*op, Self::Garbage),
@@ -74,6 +76,7 @@ impl Exchange {
             | Message::ReadMultipartReply { op, result: Ok(_) }
             | Message::CountReply { op, result: Ok(_) }
             | Message::CompareReply { op, result: Ok(_) } => (*op, Self::Read),
+            Message::PullReply { op, reply } if matches!(**reply, PullReply::Records(_)) => (*op, Self::Read),
             Message::RoundReply { op, result: Ok(_) } => (*op, Self::Round),
             Message::WriteMultipartReply { op, result: Ok(()) } => (*op, Self::Multipart),
             Message::GcReply { op, result: Ok(_) } => (*op, Self::Garbage),

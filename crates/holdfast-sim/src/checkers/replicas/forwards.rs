@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::types::ids::RequestId;
+use holdfast_core::types::ids::{RequestId, Tick};
 use holdfast_core::wire::message::{Envelope, Message, OpId};
 use holdfast_core::wire::request::ClientRequest;
 
@@ -26,8 +26,16 @@ struct Forwarded {
 pub struct Forwards {
     writes: BTreeMap<RequestId, Forwarded>,
     ops: BTreeMap<OpId, RequestId>,
-    /// The last request for a go-ahead: its operation, and the forward that it refers to.
-    asked: Option<(OpId, OpId)>,
+    /// The unanswered requests of the operation that has asked for a go-ahead last. A round asks for each of its writes,
+    /// and several such requests may wait for a layout (rule L4).
+    asked: Vec<Asked>,
+}
+
+/// A request for a go-ahead. A grant repeats its operation and its tick, but not its forward.
+struct Asked {
+    op: OpId,
+    forward: OpId,
+    up_to: Tick,
 }
 
 const REPEATED: Objection = Objection::Declined("the write has reached the node more than once");
@@ -42,10 +50,13 @@ impl Forwards {
     pub fn note_arrival(&mut self, message: &Message) {
         match message {
             Message::Forward { request, .. } => self.note_request(request),
-            Message::GoAheadRequest { op, forward, .. } => self.asked = Some((*op, *forward)),
+            &Message::GoAheadRequest { op, forward, up_to } => {
+                self.asked.retain(|asked| asked.op == op && asked.forward != forward);
+                self.asked.push(Asked { op, forward, up_to });
+            }
             Message::ForwardReply { op, .. } => {
                 // A request that is still unanswered waits for a layout (rule L4), and its home has given up on it.
-                self.asked.take_if(|(_, forward)| forward == op);
+                self.asked.retain(|asked| asked.forward != *op);
                 if let Some(write) = self.ops.get(op).and_then(|request| self.writes.get_mut(request)) {
                     write.granted_us.take_if(|_| write.last == Some(*op));
                 }
@@ -70,10 +81,12 @@ impl Forwards {
                 };
                 (write, require(has_ended, what))
             }
-            Message::GoAheadGrant { op, .. } => {
-                let Some((_, forward)) = self.asked.take_if(|(asking, _)| asking == op) else {
+            Message::GoAheadGrant { op, up_to } => {
+                let is_answered = |asked: &Asked| (asked.op, asked.up_to) == (*op, *up_to);
+                let Some(at) = self.asked.iter().rposition(is_answered) else {
                     return Some(Err(Objection::Declined("the request has waited for a layout")));
                 };
+                let forward = self.asked.remove(at).forward;
                 let request = self.ops.get(&forward)?;
                 let write = self.writes.get_mut(request)?;
                 write.granted_us = Some(now_us);

@@ -1,8 +1,8 @@
 //! *A get that relies on a holder's answer without a hint counts only what the homes have held since* (rule Q3).
 //!
 //! The holder may have just delivered its hint, and a home's earlier reply then lacks the write too. That race is rare,
-//! so each answer is judged by the order of its replies and by the history of the homes' disks. A get may read the
-//! homes again after a late holder, or name that holder as unheard: both keep the rule.
+//! so each answer is judged by the order of its replies and by the history of the homes' disks. A get must name a
+//! holder as unheard if it answers after the homes were asked.
 //!
 //! **Weak**: listings, the coordinator's own hint and holders that gossip has not reported are not judged.
 
@@ -64,7 +64,6 @@ impl HolderReplies {
     }
 
     pub fn note_input(&mut self, step: &MemberStep<'_>, input: &Input) {
-        self.replied_to = None;
         if let Input::Peer(from, envelope) = input
             && let Message::ReadReply { op, result } = &envelope.message
             && let Some(attempt) = self.attempts.get_mut(op)
@@ -75,6 +74,11 @@ impl HolderReplies {
                 (self.by_key.entry(attempt.key.clone()).or_default()).insert(*from, step.now_us);
             }
         }
+    }
+
+    /// Forgets the step's reply. The next step may be the end of a load, which is not noted as an input.
+    pub const fn end_step(&mut self) {
+        self.replied_to = None;
     }
 
     /// `None` unless this answers a get that a holder has shown nothing.

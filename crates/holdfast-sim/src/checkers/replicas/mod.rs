@@ -181,6 +181,7 @@ impl StepChecks {
             verdicts.extend(ordered.map(|verdict| (Promise::HoldersFirst, verdict)));
             process.missed.note_answer(step, served, answer, commit);
         }
+        process.holders.end_step();
         process.missed.check_due(step, verdicts);
     }
 }

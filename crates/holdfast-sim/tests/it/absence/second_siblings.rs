@@ -118,6 +118,7 @@ fn bodies_from_before_and_after_a_departure_are_freed_and_those_around_it_wait()
 #[test]
 fn a_comparison_whose_repair_has_failed_frees_no_body() {
     must_hold(running::<3>(None), |cluster, ()| {
+        cluster.fails_pulls = true;
         cluster.loses = |from, to, message| {
             [from, to].contains(&2) && matches!(message, Message::Write(_) | Message::Read { to_merge: true, .. })
         };

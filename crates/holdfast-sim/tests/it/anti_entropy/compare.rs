@@ -168,15 +168,10 @@ fn a_row_that_rots_is_found_by_a_scrub_and_comes_from_the_others() {
     cluster.settle();
     let sound = rows(&cluster, 0, Space::Rows);
     assert!(cluster.nodes[1].1.corrupt(Space::Rows, &sound[7].0));
-    cluster.pass_ms(2 * SCRUB_EVERY_MS + 60_000);
-    assert_eq!(
-        cluster.nodes[1].0.disk_health().scrub.damaged,
-        1,
-        "both scrubs found it"
-    );
-    cluster.pass_ms(COMPARE_EVERY_MS);
+    cluster.pass_ms(SCRUB_EVERY_MS + 60_000);
+    assert_eq!(cluster.nodes[1].0.disk_health().scrub.damaged, 1);
     assert_eq!(has_readable(&cluster, 1, Space::Rows), Ok(40));
-    cluster.pass_ms(COMPARE_EVERY_MS + SCRUB_EVERY_MS);
+    cluster.pass_ms(SCRUB_EVERY_MS);
     let checked = cluster.nodes[1].0.disk_health();
     assert_eq!(
         (checked.scrub.damaged, checked.fingerprints_wrong),
@@ -229,6 +224,7 @@ fn a_node_has_not_caught_up_before_it_holds_what_it_missed() {
     put_all(&mut cluster, 0..10);
     cluster.pass_ms(30_000);
     // The comparison of the first node with the third ends, but its repairs wait for the second.
+    cluster.fails_pulls = true;
     cluster.hold(1, 0);
     cluster.join(0, 2);
     assert_eq!(cluster.nodes[0].0.not_caught_up(), [node_at(2)]);
@@ -249,6 +245,7 @@ fn a_failed_catch_up_is_retried_before_the_periodic_comparison() {
     cluster.isolate(2);
     put_all(&mut cluster, 0..10);
     cluster.pass_ms(30_000);
+    cluster.fails_pulls = true;
     cluster.loses = |_, _, message| matches!(message, Message::Read { .. } | Message::Write(_));
     cluster.join(0, 2);
     cluster.join(1, 2);

@@ -8,6 +8,7 @@ mod damaged_registry;
 mod damaged_rows;
 mod handoff;
 mod hint_holders;
+mod pulls;
 mod repair;
 mod unknown_buckets;
 mod unreadable_rows;

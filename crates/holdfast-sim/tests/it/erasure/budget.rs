@@ -6,6 +6,7 @@ use holdfast_core::types::erasure::Code;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::ReadError;
+use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
 
@@ -159,6 +160,32 @@ fn a_raised_quorum_counts_only_after_the_handover() {
         cluster.delay(|_, _, message| is_make(message));
         edit(cluster, a, LayoutEdit::default_copies(5));
         holds_until_two_disks_are_promised(cluster, a)
+    });
+}
+
+/// N was raised from 1 while the only holder of a chunk was leaving. That member sends nothing in a joint layout, but
+/// the budget rose as soon as the layout had settled.
+#[test]
+fn a_raised_quorum_waits_for_a_member_that_was_leaving_already() {
+    must_hold(copied::<4>(None), |cluster, [a, b, ..]| {
+        let bucket = settings(2).id;
+        edit(cluster, b, LayoutEdit::Copies { bucket, from: 3, to: 1 });
+        wait_for_layout(cluster, b, is_at_rest);
+        write(cluster, a);
+        stop_deliveries(cluster);
+        for change in [
+            LayoutEdit::Drain(node_at(a)),
+            LayoutEdit::Copies { bucket, from: 1, to: 3 },
+        ] {
+            edit(cluster, b, change);
+            wait_for_layout(cluster, b, |layout| !layout.is_joint());
+        }
+        assert!(!survives(cluster, 1));
+        let has_held = is_promise_true(cluster, b);
+        cluster.loses = |_, _, _| false;
+        wait_for_layout(cluster, b, is_at_rest);
+        assert_eq!(cluster.nodes[b].0.budget().disks, 1);
+        has_held && is_promise_true(cluster, b)
     });
 }
 
@@ -409,6 +436,35 @@ fn a_refill_waits_for_a_draining_member() {
         edit(cluster, a, LayoutEdit::Drain(node_at(b)));
         wait_for_layout(cluster, a, |layout| !layout.is_joint());
         counts_until_delivery(cluster, a)
+    });
+}
+
+/// In the joint layout of a further change, a former home reported its comparison. That skips the chunks of which it is
+/// no home, so the budget returned while it had the only copy.
+#[test]
+fn a_refill_waits_for_a_former_home_during_the_next_change() {
+    must_hold(comparing_with::<0, 0, 5>(), |cluster, [a, b, c, _, e]| {
+        write(cluster, a);
+        stop_deliveries(cluster);
+        erase(cluster, c);
+        edit(cluster, b, LayoutEdit::Drain(node_at(a)));
+        wait_for_layout(cluster, b, |layout| !layout.is_joint());
+        cluster.wipe(b, true);
+        cluster.pass_ms(4 * MINUTE_MS);
+        assert_eq!(cluster.nodes[b].0.trust(), Trust::Sound);
+        // The new homes cannot fill, so the next layout stays joint.
+        cluster.loses = |_, _, message| {
+            is_make(message)
+                || matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Digests(..)))
+        };
+        edit(cluster, b, LayoutEdit::Drain(node_at(e)));
+        cluster.pass_ms(6 * MINUTE_MS);
+        assert!(cluster.nodes[b].0.layout().is_joint() && !survives(cluster, 1));
+        let has_held = is_promise_true(cluster, b);
+        cluster.loses = |_, _, _| false;
+        let has_recovered = |cluster: &SmallCluster| cluster.nodes[b].0.budget().disks == 1;
+        assert!(happens(cluster, 10 * MINUTE_MS, has_recovered));
+        has_held && is_promise_true(cluster, b)
     });
 }
 

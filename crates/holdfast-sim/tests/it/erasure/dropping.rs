@@ -12,9 +12,10 @@ use holdfast_core::wire::piece_message::{MakeOutcome, PieceReply};
 use holdfast_store::memory::StoreEvent;
 
 use super::one_chunk::{
-    coded, convert, copied, destroy, edit, erase, fragment, happens, holdings, is_at_rest, is_make, is_write,
-    keeps_surviving, pieces, survives, tamper, wait_for, wait_for_layout, write, write_copies,
+    coded, convert, copied, destroy, edit, erase, fragment, happens, holdings, is_at_rest, is_in_place, is_make,
+    is_write, keeps_surviving, pieces, survives, tamper, wait_for, wait_for_layout, write, write_copies,
 };
+use crate::members::wait_minutes;
 use crate::planted::{holds_only_without, is_saved_by};
 use crate::small_cluster::{SmallCluster, node_at};
 
@@ -170,4 +171,19 @@ fn a_member_with_an_older_layout_confirms_nothing() {
     holds_only_without(Planted::CodeOutsideLayout, coded::<2, 2, 4>, |cluster, roles| {
         survives_late_confirmation(cluster, roles, true)
     });
+}
+
+/// A pass waited for its first rows while the layout changed. It marked their partition as asleep, and was abandoned
+/// before it had heard the homes. The strays then stayed until a member returned, or the next sweep.
+#[test]
+fn a_pass_that_a_new_layout_ends_leaves_no_partition_asleep() {
+    let (mut cluster, [a, b, ..]) = coded::<2, 1, 4>(None);
+    write_copies(&mut cluster, a);
+    cluster.hang_reads(a);
+    cluster.pass_ms(1_500);
+    let stamp = cluster.change(b, wait_minutes(30)).expect("chosen");
+    wait_for_layout(&mut cluster, a, |layout| layout.stamp() == stamp);
+    assert!(pieces(&cluster, a).contains(&Piece::Copy));
+    cluster.release_reads();
+    assert!(happens(&mut cluster, 10_000, |cluster| is_in_place(cluster, a)));
 }

@@ -29,11 +29,12 @@ use super::one_chunk::{
 use super::reads::forge;
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::{
-    bucket, damage, must_put, place, put_without, register_bucket, settled_roles, sloppy_value, stored, stored_at,
-    value, write_chunk,
+    bucket, damage, must_put, place, put_without, register_bucket, row_of, settled_roles, sloppy_value, stored,
+    stored_at, value, write_chunk,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, must_hold, node_at, settings};
+use crate::small_cluster::{PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, must_hold, node_at, settings};
+use crate::writes::uploads;
 
 fn rot(cluster: &mut SmallCluster, at: usize) {
     let id = PieceId {
@@ -426,6 +427,22 @@ fn two_damaged_tables_heal_within_a_budget_of_two() {
     assert!(survives(&cluster, 2));
 }
 
+/// The scrub only marked the range of a damaged row. One turn of the rotation repaired the row, and another cleared the
+/// mark. Until then that member spent the budget, which the member with the damaged table needed.
+#[test]
+fn a_damaged_table_waits_for_no_rotation_that_repairs_another_member() {
+    let (mut cluster, [a, b, _]) = copied::<3>(None);
+    uploads::create(&mut cluster, a, settings(2));
+    cluster.pass_ms(10_000);
+    let row = row_of(&cluster, b, Space::Uploads, &place("k")).expect("created");
+    damage(&mut cluster, b, Space::Uploads, &place("k"));
+    let is_found = |cluster: &SmallCluster| cluster.nodes[b].0.disk_health().scrub.damaged > 0;
+    assert!(happens(&mut cluster, 2 * SCRUB_EVERY_MS, is_found) && is_damaged(&cluster, b));
+    cluster.nodes[a].1.has_damaged_table = true;
+    assert!(asks_to_set_rows_aside(&mut cluster));
+    assert!(!is_damaged(&cluster, b) && matches!(cluster.nodes[b].1.get(Space::Uploads, &row), Ok(Some(_))));
+}
+
 /// The removed member may have held the second copy of a record, as a hint.
 #[test]
 fn a_damaged_table_stays_until_the_chunks_of_a_removed_member_have_moved() {
@@ -734,4 +751,23 @@ fn a_refill_ends_beside_a_lasting_io_error_on_the_only_source() {
     wait_for(&mut cluster, is_refilling);
     assert!(happens(&mut cluster, 10 * MINUTE_MS, |cluster| !is_refilling(cluster)));
     assert!(is_damaged(&cluster, a) && pieces(&cluster, b).is_empty());
+}
+
+/// The request to repair a copy after an I/O error waited for its rows, while an earlier repair rewrote that copy. The
+/// sound copy then counted as corrupt, so it was no longer offered to the homes that had lost theirs.
+#[test]
+fn a_late_suspicion_makes_no_sound_copy_corrupt() {
+    let (mut cluster, [a, b, _]) = copied::<3>(None);
+    cluster.hold(b, a);
+    write(&mut cluster, b);
+    let (sender, mut late) = cluster.copy_held(b, a).remove(0);
+    cluster.release(b, a);
+    late.message = Message::Piece {
+        op: OpId(1),
+        ask: Box::new(PieceRequest::Suspect(PieceId::of_copy(PARTITION, chunk()))),
+    };
+    // A repair would have no source, so a wrong verdict would last.
+    cluster.loses = |_, _, message| piece_request(message).is_some();
+    cluster.deliver(a, vec![(sender, late)]);
+    assert!(!is_damaged(&cluster, a));
 }

@@ -5,14 +5,15 @@ use holdfast_core::types::erasure::Piece;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::wire::layout_message::LayoutReply;
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::piece_message::PieceRequest;
+use holdfast_core::wire::piece_message::{PieceReply, PieceRequest};
 use holdfast_core::wire::request::{Answer, ReadFault, Request};
 
 use super::one_chunk::{
-    blind_read, body, coded, commit, convert, copied, edit, erase, fragment, happens, holdings, is_at_rest,
-    is_in_place, is_make, is_read, is_write, piece_request, pieces, wait_for, write,
+    blind_read, body, chunk, coded, commit, convert, copied, edit, erase, fragment, happens, holdings, is_at_rest,
+    is_in_place, is_make, is_read, is_write, piece_request, pieces, wait_for, write, write_request,
 };
 use super::reads::forge;
+use crate::members::MINUTE_MS;
 use crate::small_cluster::{SmallCluster, key, must_hold, node_at};
 
 /// Delays the surveys of `reader` to these members. No report arrives either, so the step of a conversion
@@ -114,6 +115,27 @@ fn a_short_chunk_of_an_object_is_reported_and_its_fragment_moves() {
     assert_eq!(pieces(&cluster, roles[3]), pieces(&cluster, roles[0]));
 }
 
+/// A client repeated a failed write while the answers to a home's last survey were on their way. The home called the
+/// chunk short although it held its new fragment, and the object was reported as lost.
+#[test]
+fn a_chunk_that_is_written_again_during_the_last_survey_is_not_short() {
+    let (mut cluster, [a, b, c, d]) = coded::<2, 1, 4>(None);
+    write(&mut cluster, d);
+    erase(&mut cluster, b);
+    erase(&mut cluster, c);
+    cluster.delay(|_, _, message| {
+        matches!(message, Message::PieceReply { reply, .. } if matches!(**reply, PieceReply::Survey { pass: 2, .. }))
+    });
+    edit(&mut cluster, b, Drain(node_at(a)));
+    wait_for(&mut cluster, |cluster| !cluster.delayed.is_empty());
+    write(&mut cluster, d);
+    commit(&mut cluster, d);
+    cluster.end_delays();
+    wait_for(&mut cluster, |cluster| is_at_rest(cluster.nodes[b].0.layout()));
+    assert!(!cluster.events.contains(&ClusterEvent::ChunkShort { of: key("k") }));
+    assert!(is_in_place(&cluster, b));
+}
+
 /// A home rebuilt its fragment after an I/O error, and called the chunk short because the other fragments were too few.
 /// A drained member then reported the object as lost.
 #[test]
@@ -149,12 +171,33 @@ fn io_errors_hold_up_a_conversion_although_no_object_names_the_chunk_yet() {
     assert!(is_in_place(&cluster, c));
 }
 
+/// A home's codec was faulty while an upload was under way. The holders took the chunk for the unreadable rest of a
+/// failed upload, and the conversion ended without it.
+#[test]
+fn a_faulty_codec_holds_up_a_conversion_although_no_object_names_the_chunk_yet() {
+    let (mut cluster, [a, _, c, d]) = coded::<2, 1, 4>(None);
+    write(&mut cluster, d);
+    erase(&mut cluster, a);
+    cluster.has_faulty_codec = true;
+    convert(&mut cluster, c, 0, 0);
+    let has_ended = |cluster: &SmallCluster| is_at_rest(cluster.nodes[c].0.layout());
+    assert!(!happens(&mut cluster, 60_000, has_ended));
+    commit(&mut cluster, d);
+    cluster.has_faulty_codec = false;
+    wait_for(&mut cluster, has_ended);
+    assert!(is_in_place(&cluster, c));
+}
+
 /// Old copies brought back k fragments of a collected chunk, and one of them was wrong.
 #[test]
-fn an_unreadable_chunk_holds_up_a_conversion_only_if_an_object_names_it() {
+fn an_unreadable_chunk_holds_up_a_conversion_until_it_is_collected() {
     for is_named in [false, true] {
         let (mut cluster, [a, b, c, d]) = coded::<2, 2, 4>(None);
-        write(&mut cluster, a);
+        let Request::WriteChunk(mut write) = write_request(chunk(), body()) else {
+            unreachable!()
+        };
+        write.commit_deadline_ms = cluster.now_at(a).wall_ms + MINUTE_MS;
+        assert_eq!(cluster.ask(a, Request::WriteChunk(write)), Answer::ChunkWritten);
         if is_named {
             commit(&mut cluster, a);
         }
@@ -162,8 +205,11 @@ fn an_unreadable_chunk_holds_up_a_conversion_only_if_an_object_names_it() {
         erase(&mut cluster, a);
         erase(&mut cluster, b);
         convert(&mut cluster, a, 0, 0);
-        let has_ended = happens(&mut cluster, 60_000, |cluster| is_at_rest(cluster.nodes[a].0.layout()));
+        let within_ms = if is_named { MINUTE_MS } else { 45 * MINUTE_MS };
+        let has_ended = happens(&mut cluster, within_ms, |cluster| {
+            is_at_rest(cluster.nodes[a].0.layout())
+        });
         assert_eq!(has_ended, !is_named);
-        assert_eq!([a, b, c, d].map(|at| pieces(&cluster, at).len()), [0, 0, 1, 1]);
+        assert_eq!([c, d].map(|at| pieces(&cluster, at).len()), [usize::from(is_named); 2]);
     }
 }

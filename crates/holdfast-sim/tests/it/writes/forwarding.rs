@@ -7,14 +7,16 @@
 
 use bytes::Bytes;
 use holdfast_core::gateway::{Gateway, GatewayEffect, GatewayInput};
-use holdfast_core::types::content::StoredBody;
+use holdfast_core::types::condition::WriteCondition;
+use holdfast_core::types::content::{Manifest, StoredBody};
 use holdfast_core::types::ids::{PartId, UploadId};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, Upload, UploadPart, UploadStep, WantedBodies};
 
-use crate::small_cluster::{CLUSTER, PARTITION_BITS, SmallCluster, key, settings};
+use crate::one_key::{acknowledged, four_nodes, must_put, roles, value};
+use crate::small_cluster::{CLUSTER, PARTITION_BITS, SmallCluster, key, node_at, settings};
 
 fn put(body: &'static [u8]) -> Request {
     Request::Put(Put {
@@ -287,5 +289,56 @@ fn a_part_is_not_stored_above_one_that_came_after_its_grant() {
     match five.cluster.ask_as(4, next, upload(UploadStep::Read { id: UPLOAD })) {
         Answer::Upload(_, parts) => assert_eq!(parts.iter().map(|part| part.part).collect::<Vec<_>>(), [PartId(2)]),
         other => panic!("not read: {other:?}"),
+    }
+}
+
+/// Between distant homes a round outlasted its go-ahead, which only a resend renewed. The forwarding node tried one home
+/// after the other, ignored the late answer of each, and timed out.
+#[test]
+fn a_round_that_makes_progress_keeps_its_go_ahead() {
+    let (mut cluster, [first, .., forwarder]) = four_nodes(None);
+    cluster.pass_ms(20_000);
+    cluster.latency_us = |from, to| if [from, to].contains(&roles()[3]) { 0 } else { 340_000 };
+    let put = Put {
+        condition: Some(Box::new(WriteCondition::absent())),
+        ..value("new")
+    };
+    let begun_ms = cluster.passed_ms();
+    let outcome = must_put(&mut cluster, 1, forwarder, put);
+    assert!(
+        cluster.passed_ms() - begun_ms > 2_000,
+        "the round outlasts one go-ahead"
+    );
+    assert_eq!(outcome.coordinator, node_at(first));
+}
+
+/// Any home ran the round of a completion that a client had sent to it. Between distant sites, it and the key's first
+/// home outbid each other until the deadline.
+#[test]
+fn a_completion_that_needs_a_round_goes_to_the_first_home_if_that_takes_it() {
+    for is_forward_lost in [false, true] {
+        let (mut cluster, [first, second, ..]) = four_nodes(None);
+        cluster.pass_ms(20_000);
+        let begin = UploadStep::Create {
+            id: UPLOAD,
+            headers: Vec::new(),
+            initiator: String::new(),
+        };
+        assert_eq!(cluster.ask_as(1, second, upload(begin)), Answer::UploadCreated);
+        if is_forward_lost {
+            cluster.loses = |_, _, message| matches!(message, Message::Forward { .. });
+        }
+        let complete = UploadStep::Complete {
+            id: UPLOAD,
+            etag: "whole".into(),
+            headers: Vec::new(),
+            manifest: Manifest { parts: Vec::new() },
+            condition: Some(Box::new(WriteCondition::absent())),
+        };
+        let outcome = acknowledged(cluster.ask_as(2, second, upload(complete)));
+        assert_eq!(
+            outcome.coordinator,
+            node_at(if is_forward_lost { second } else { first })
+        );
     }
 }

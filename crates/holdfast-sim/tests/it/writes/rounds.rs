@@ -17,7 +17,10 @@ use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{
     Answer, Get, Put, PutValue, Request, Upload, UploadStep, WantedBodies, WriteError, WriteFault,
 };
+use holdfast_core::wire::round_message::RoundRequest;
 
+use crate::members::wait_minutes;
+use crate::one_key::four_nodes;
 use crate::planted::holds_only_without;
 use crate::small_cluster::{
     PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, chunked_value, key, must_hold, node_at, settings,
@@ -558,4 +561,23 @@ fn a_proposer_that_is_outbid_leaves_its_writes_to_the_first_home() {
     };
     assert_eq!(outcome.coordinator, node_at(first));
     assert_eq!(read(&mut cluster, third), ["newest"]);
+}
+
+/// A commit found no stand-in for a home that was down. A new layout had one before the client got its answer, but the
+/// home counted as hinted already.
+#[test]
+fn a_commit_leaves_its_hints_again_in_a_new_layout() {
+    let (mut cluster, [a, b, c, d]) = four_nodes(None);
+    cluster.isolate(c);
+    cluster.isolate(d);
+    cluster.delay(
+        |_, _, message| matches!(message, Message::Round { ask, .. } if matches!(**ask, RoundRequest::Commit(..))),
+    );
+    cluster.begin(1, a, create("new"));
+    cluster.join(a, d);
+    cluster.join(b, d);
+    cluster.change(a, wait_minutes(30)).expect("chosen");
+    cluster.end_delays();
+    assert!(wins(&cluster.answer()));
+    assert_eq!(cluster.object_rows(d, Space::Hints).count(), 1);
 }

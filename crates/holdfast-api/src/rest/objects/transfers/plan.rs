@@ -3,6 +3,8 @@
 //!
 //! Any node can answer. It reads the object's record like any read, and computes the location of
 //! chunks from their ids. Large objects are described in pages of whole parts.
+//!
+//! The client is taken to be in the zone of the node that it asks, and is sent to homes in that zone (rule Q7).
 
 use std::collections::BTreeMap;
 
@@ -105,6 +107,15 @@ impl<'a> NodeTable<'a> {
         })
     }
 
+    /// The indexes of a chunk's nearest homes. The table also gets the others, on which a client falls back.
+    fn of_nearest(&mut self, homes: Vec<NodeId>) -> Vec<usize> {
+        for home in &homes {
+            self.at(*home);
+        }
+        let nearest = nearest_homes(self.view, homes);
+        nearest.into_iter().map(|home| self.at(home)).collect()
+    }
+
     fn to_json(&self) -> Vec<TransferNode> {
         let of = |node: &NodeId| {
             let member = self.view.members.iter().find(|member| member.id == *node);
@@ -117,6 +128,17 @@ impl<'a> NodeTable<'a> {
         };
         self.order.iter().map(of).collect()
     }
+}
+
+/// The homes in this node's zone if one of them is up, or else all. A client spreads its requests over the homes that it
+/// is given, and the links between zones may be thin.
+fn nearest_homes(view: &ClusterView, homes: Vec<NodeId>) -> Vec<NodeId> {
+    let member = |node: NodeId| view.members.iter().find(|member| member.id == node);
+    let own_zone = member(view.node).map(|own| &own.zone);
+    let is_near = |home: &NodeId| member(*home).is_some_and(|home| Some(&home.zone) == own_zone);
+    let near = Vec::from_iter(homes.iter().copied().filter(is_near));
+    let can_serve = near.iter().filter_map(|home| member(*home)).any(|home| home.up);
+    if can_serve { near } else { homes }
 }
 
 /// The fields shared by all grants (signed permissions to transfer one part) of one response.
@@ -251,8 +273,7 @@ fn page(
         let homes: Vec<Vec<usize>> = (0..u32::try_from(count).unwrap_or(u32::MAX))
             .map(|index| {
                 let chunk = ChunkId { part: part.id, index };
-                let homes = node.chunk_homes(granting.bucket, chunk, part.chunk_length(index.into()));
-                homes.into_iter().map(|home| nodes.at(home)).collect()
+                nodes.of_nearest(node.chunk_homes(granting.bucket, chunk, part.chunk_length(index.into())))
             })
             .collect();
         chunks += homes.len();
@@ -349,7 +370,7 @@ pub(in crate::rest) async fn write(
     }))
 }
 
-/// Chooses a receiver for a part: among the replicas of a random position, the node with the fewest
+/// Chooses a receiver for a part: among the nearest homes of a random position, the node with the fewest
 /// parts so far. A purely random choice would sometimes send a file of few parts to one or two
 /// nodes.
 fn receiver(node: &dyn NodeControl, bucket: &Bucket, view: &ClusterView, taken: &BTreeMap<NodeId, usize>) -> NodeId {
@@ -357,7 +378,7 @@ fn receiver(node: &dyn NodeControl, bucket: &Bucket, view: &ClusterView, taken: 
     let drawn = (0..RECEIVER_DRAWS).find_map(|_| {
         let part = PartId(random_u128());
         let homes = node.chunk_homes(bucket, ChunkId { part, index: 0 }, CHUNK_BYTES);
-        let up = homes.into_iter().filter(is_up);
+        let up = nearest_homes(view, homes).into_iter().filter(is_up);
         up.min_by_key(|home| taken.get(home).copied().unwrap_or(0))
     });
     drawn.unwrap_or(view.node)

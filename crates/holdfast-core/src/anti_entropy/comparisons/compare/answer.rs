@@ -16,7 +16,7 @@ use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, RangeRows, Refusal};
 
 /// The most rows that one answer to a comparison lists. A longer list is truncated, and names its end.
-const ROWS_MAX: usize = 1_000;
+pub(super) const ROWS_MAX: usize = 1_000;
 
 /// A comparison lists the rows of a differing range if there are at most this many. A larger range is split.
 const LISTED_AT_ONCE: u64 = 32;

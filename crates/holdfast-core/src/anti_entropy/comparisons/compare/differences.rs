@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use crate::anti_entropy::AntiEntropyStep;
 use crate::anti_entropy::comparisons::compare::CompareOp;
 use crate::anti_entropy::comparisons::compare::answer::shared_range;
+use crate::anti_entropy::pull::offer::can_pull;
 use crate::anti_entropy::read_repair::RepairWaiter;
 use crate::bodies::compare::shared_chunks;
 use crate::replica::disk::trust::MISSING_MAX;
@@ -27,6 +28,9 @@ pub(super) const REPAIR_WAIT_MS: u64 = 20;
 
 /// The most rows of uploads and parts that a comparison sends between two pauses, or fetches in one request.
 pub(super) const MULTIPART_ROWS_AT_ONCE: usize = 64;
+
+/// Fewer differences than this in one list may be writes in flight, and say nothing about the next ranges.
+const DENSE_ROWS_MIN: u64 = 8;
 
 /// The work that a comparison must do for a row that differs.
 pub(super) enum Task {
@@ -59,8 +63,8 @@ pub(super) fn read_singly<'k>(
         .collect()
 }
 
-/// The task for a row of this node that the peer lacks or holds in a different version.
-pub(super) fn task_for_own(what: ComparisonSubject, key: &[u8]) -> Option<Task> {
+/// The task for a row that differs.
+pub(super) fn task_for_row(what: ComparisonSubject, key: &[u8]) -> Option<Task> {
     match what {
         ComparisonSubject::Rows(Space::Rows) => Place::parse(key).map(|(place, _)| Task::Repair(place)),
         ComparisonSubject::Rows(space) => Some(Task::PushMultipart(space, key.to_vec())),
@@ -71,6 +75,12 @@ pub(super) fn task_for_own(what: ComparisonSubject, key: &[u8]) -> Option<Task> 
 /// Whether a member is known to be a home of a row.
 fn is_home_of_row(step: &AntiEntropyStep<'_>, member: NodeId, key: &[u8]) -> bool {
     Place::parse(key).is_some_and(|(place, _)| step.buckets().homes_of(&place).contains(&member))
+}
+
+/// Whether a differing record is pulled. Rows of the registry and of unknown buckets need a read repair of all members.
+fn is_pulled(step: &AntiEntropyStep<'_>, peer: NodeId, key: &[u8]) -> bool {
+    let is_placed = |(_, bucket)| bucket != SYSTEM_BUCKET && step.buckets().known_n(bucket).is_some();
+    can_pull(step, peer) && bucket_of_row(key).is_some_and(is_placed)
 }
 
 impl CompareOp {
@@ -88,7 +98,8 @@ impl CompareOp {
         let is_shared = |key: &[u8]| what == ComparisonSubject::Chunks || bucket_of_row(key).is_some_and(both_hold);
         let theirs = theirs.rows.into_iter();
         let theirs = BTreeMap::from_iter(theirs.filter(|(key, _)| range.contains(key) && is_shared(key)));
-        let own: BTreeMap<Vec<u8>, Digest> = if own.is_unknown() && what != ComparisonSubject::Chunks {
+        let is_readable = !own.is_unknown();
+        let own: BTreeMap<Vec<u8>, Digest> = if !is_readable && what != ComparisonSubject::Chunks {
             read_singly(step, what, theirs.keys())
         } else {
             let rows = if what == ComparisonSubject::Chunks {
@@ -113,20 +124,18 @@ impl CompareOp {
             rows.map(|range| range.rows.into_iter().collect()).unwrap_or_default()
         };
         self.note_missing(step, what, &own, &theirs);
-        let known = self.tasks.len() + self.lacking.len();
-        for (key, _) in own.iter().filter(|(key, digest)| theirs.get(*key) != Some(*digest)) {
-            self.tasks.extend(task_for_own(what, key));
-            if what == ComparisonSubject::Chunks {
-                self.lacking.add(step.now().mono_us, key);
+        let known = self.tasks.len() + self.differing.len();
+        let is_of_records = what == ComparisonSubject::Rows(Space::Rows);
+        let changed = own.keys().filter(|key| theirs.get(*key) != own.get(*key));
+        for key in changed.chain(theirs.keys().filter(|key| is_of_records && !own.contains_key(*key))) {
+            if what == ComparisonSubject::Chunks || is_of_records && is_readable && is_pulled(step, self.peer, key) {
+                (self.differing).add(step.now().mono_us, (key.clone(), theirs.get(key).copied()));
+            } else {
+                self.tasks.extend(task_for_row(what, key));
             }
         }
-        if what == ComparisonSubject::Rows(Space::Rows) {
-            for key in theirs.keys().filter(|key| !own.contains_key(*key)) {
-                self.tasks
-                    .extend(Place::parse(key).map(|(place, _)| Task::Repair(place)));
-            }
-        }
-        let found = (self.tasks.len() + self.lacking.len() - known) as u64;
+        let found = (self.tasks.len() + self.differing.len() - known) as u64;
+        self.is_dense = is_of_records && found >= DENSE_ROWS_MIN && 2 * found > theirs.len() as u64;
         let only_there = self
             .to_fetch
             .iter()
@@ -139,8 +148,8 @@ impl CompareOp {
 
     /// Records which of the peer's rows this node lacks. During a refill, such rows keep this node abstaining (rule
     /// S2). Missing chunks do not, because a reader asks every node that may have one. Missing rows of uploads are
-    /// fetched during a refill, and in a repair on demand, which does not wait until the peer's own comparison sends
-    /// them.
+    /// fetched during a refill, a repair on demand and the repair of a damaged range, none of which waits until the
+    /// peer's own comparison sends them.
     pub(super) fn note_missing(
         &mut self,
         step: &AntiEntropyStep<'_>,
@@ -149,7 +158,7 @@ impl CompareOp {
         theirs: &BTreeMap<Vec<u8>, Digest>,
     ) {
         let is_filling = step.disk().trust().is_filling();
-        let is_wanted = is_filling || step.anti_entropy.repair.is_comparing(self.peer);
+        let is_wanted = is_filling || step.anti_entropy.repair.is_comparing(self.peer) || step.has_repairable_range();
         if !is_wanted || what == ComparisonSubject::Chunks {
             return;
         }

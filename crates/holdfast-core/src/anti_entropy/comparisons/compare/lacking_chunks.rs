@@ -1,4 +1,4 @@
-//! Collects the chunks that a comparison's peer lacks, and names them to it in pages. The peer fetches each piece once,
+//! Names to a comparison's peer the chunks that it lacks, in pages. The peer fetches each piece once,
 //! however many members name it (rules A1, E5).
 
 use alloc::vec::Vec;
@@ -10,51 +10,26 @@ use crate::bodies::placement::Placement;
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
-use crate::types::ids::{ChunkId, Partition};
 use crate::types::random::SeededRandom;
 use crate::types::storage::ReadError;
 use crate::wire::load::Load;
 use crate::wire::operation::{OperationEvent, Progress};
 
-/// The most chunks in one page. A link idles for some round trips between two pages, so they are long.
-const PAGE_CHUNKS: usize = 512;
-
-/// The longest wait for a page to fill, in microseconds, so that a link which keeps dropping still makes progress.
-const FILL_US_MAX: u64 = 5_000_000;
-
-#[derive(Default)]
-pub(super) struct LackingChunks {
-    names: Vec<(Partition, ChunkId)>,
-    /// When the first of them was found, in monotonic microseconds.
-    since_us: u64,
-}
-
-impl LackingChunks {
-    pub(super) fn add(&mut self, now_us: u64, key: &[u8]) {
-        if self.names.is_empty() {
-            self.since_us = now_us;
-        }
-        self.names.extend(parse_chunk_key(key));
-    }
-
-    pub(super) const fn len(&self) -> usize {
-        self.names.len()
-    }
-
-    pub(super) const fn is_due(&self, now_us: u64) -> bool {
-        self.len() >= PAGE_CHUNKS || self.len() > 0 && self.since_us + FILL_US_MAX <= now_us
-    }
-}
-
 impl CompareOp {
     /// Asks the peer to make its pieces of the next page of chunks.
     pub(super) fn name_chunks(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        let (count, mut page) = (self.lacking.len().min(PAGE_CHUNKS), Vec::new());
-        let names = self.lacking.names[..count].iter();
-        if let Some(suspended) = step.await_rows(names.map(|(partition, id)| Load::chunk(*partition, *id)).collect()) {
+        let names = Vec::from_iter(self.differing.page().iter().filter_map(|(key, _)| parse_chunk_key(key)));
+        if let Some(suspended) = step.await_rows(
+            names
+                .iter()
+                .map(|(partition, id)| Load::chunk(*partition, *id))
+                .collect(),
+        ) {
             return suspended;
         }
-        for (partition, id) in self.lacking.names.drain(..count) {
+        self.differing.take_page();
+        let mut page = Vec::new();
+        for (partition, id) in names {
             // The peer may lack a chunk whose index entry cannot be read, so each failure is counted (rule E8).
             match step.chunks().stored(partition, id) {
                 Ok(chunk) => page.extend(chunk),

@@ -2,28 +2,32 @@
 //! A1). What differs is repaired.
 //!
 //! A range with equal fingerprints costs one question. A range that differs is split until its rows
-//! can be listed. Records that differ are merged on all homes. Rows of uploads that the
+//! can be listed. Each side pulls the records that it lacks (rule A3). Rows of uploads that the
 //! member lacks are sent to it, and chunks are named to it, so that it makes its pieces (rule E5).
 //! The member's own comparison does the same for what this node lacks.
 //!
 //! A comparison is background work: it has one question in flight, a limited number of repairs, and
-//! one page of chunks. It waits for the repairs of its keys, and then ends with one [`Outcome`].
+//! one page of records or chunks. It waits for the repairs of its keys, and then ends with one [`Outcome`].
 
 pub(crate) mod answer;
 mod chunk_ranges;
 mod differences;
+mod differing_records;
 mod lacking_chunks;
+mod pages;
+mod subranges;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use crate::anti_entropy::comparisons::compare::answer::{
-    in_groups, load_for_pieces, load_for_range, shared_fingerprint, shared_pieces, shared_range,
+    ROWS_MAX, load_for_pieces, load_for_range, shared_fingerprint, shared_range,
 };
-use crate::anti_entropy::comparisons::compare::differences::{REPAIR_WAIT_MS, Task, task_for_own};
-use crate::anti_entropy::comparisons::compare::lacking_chunks::LackingChunks;
+use crate::anti_entropy::comparisons::compare::differences::{REPAIR_WAIT_MS, Task, task_for_row};
+use crate::anti_entropy::comparisons::compare::pages::Differing;
 use crate::anti_entropy::comparisons::proofs::{Coverage, Outcome};
+use crate::anti_entropy::pull::offer::Offer;
 use crate::anti_entropy::read_repair::RepairWaiter;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::piece_handover::PieceHandover;
@@ -34,6 +38,7 @@ use crate::types::comparison::ComparedData;
 use crate::types::fingerprint::{Fingerprint, KeyRange};
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{BucketId, NodeId};
+use crate::types::place::Place;
 use crate::types::storage::Space;
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, Message, MultipartRange, OpId, Refusal};
@@ -77,8 +82,14 @@ pub(crate) struct CompareOp {
     siblings_as_of_ms: Option<u64>,
     /// The peer has not answered the last comparison request yet.
     awaits_reply: bool,
+    /// Whether most records of the last listed range have differed. Splitting the next ones would only cost round trips.
+    is_dense: bool,
     tasks: VecDeque<Task>,
-    lacking: LackingChunks,
+    differing: Differing,
+    /// The page of records that this node or the peer is pulling.
+    offer: Option<Offer>,
+    /// The keys of that page which the peer is to pull next.
+    to_offer: Vec<Place>,
     /// The page of chunks of which the peer is making its missing pieces.
     naming: Option<PieceHandover>,
     /// Rows of uploads and parts to fetch from the member: while this node refills a lost disk
@@ -126,8 +137,11 @@ impl CompareOp {
             awaits_comparable: false,
             siblings_as_of_ms: None,
             awaits_reply: false,
+            is_dense: false,
             tasks: VecDeque::new(),
-            lacking: LackingChunks::default(),
+            differing: Differing::default(),
+            offer: None,
+            to_offer: Vec::new(),
             naming: None,
             to_fetch: Vec::new(),
             fetch_count: 0,
@@ -155,8 +169,14 @@ impl CompareOp {
         let Some(what) = self.what() else {
             return self.await_repairs(step);
         };
-        if self.lacking.is_due(step.now().mono_us) {
-            return self.name_chunks(step);
+        if !self.to_offer.is_empty() {
+            return self.offer_records(step);
+        }
+        if self.differing.is_due(step.now().mono_us) {
+            return self.settle_page(step);
+        }
+        if self.is_dense {
+            self.join_pending();
         }
         let Some((range, theirs)) = self.pending.pop() else {
             return self.next_partitions(step);
@@ -197,6 +217,13 @@ impl CompareOp {
         self.ask(step)
     }
 
+    fn settle_page(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        match self.data {
+            ComparedData::Records => self.pull_records(step),
+            ComparedData::Chunks => self.name_chunks(step),
+        }
+    }
+
     /// Compares a range that this node cannot read completely. The range is split to isolate the damage, and then read
     /// once more. What stays damaged is compared row by row with the peer's list.
     fn next_damaged(&mut self, step: &mut AntiEntropyStep<'_>, what: ComparisonSubject, range: KeyRange) -> Progress {
@@ -225,7 +252,10 @@ impl CompareOp {
     }
 
     fn send_question(&self, step: &mut AntiEntropyStep<'_>, what: ComparisonSubject) -> Progress {
-        let (KeyRange { from, to }, fingerprint) = self.asked.clone();
+        let (KeyRange { from, to }, own) = self.asked.clone();
+        // An unknown fingerprint makes the peer list its rows.
+        let wants_list = self.is_dense && own.count <= ROWS_MAX as u64;
+        let fingerprint = if wants_list { Fingerprint::UNKNOWN } else { own };
         let question = Message::Compare {
             op: self.id,
             what,
@@ -247,10 +277,10 @@ impl CompareOp {
             // A stray row restarts the handover, which can end a comparison of chunks before its last partition.
             self.is_partial |= self.partition > 0;
         }
-        if self.lacking.len() > 0 {
-            return self.name_chunks(step);
+        if self.differing.len() > 0 {
+            return self.settle_page(step);
         }
-        self.stage += 1;
+        (self.stage, self.is_dense) = (self.stage + 1, false);
         self.pending.extend(self.what().map(|_| (KeyRange::default(), None)));
         self.next(step)
     }
@@ -265,6 +295,7 @@ impl CompareOp {
         // Take a new operation id, so that a duplicate answer is dropped instead of settling another range.
         self.id = step.new_op();
         let (range, own) = core::mem::take(&mut self.asked);
+        self.is_dense = false;
         // Only a range of rows needs splitting for its length, because a list of chunks has a limit of its own.
         let is_too_long = own.count > LISTED_ROWS_MAX && self.what() != Some(ComparisonSubject::Chunks);
         match result {
@@ -319,48 +350,10 @@ impl CompareOp {
         if let Some(what) = self.what()
             && let Ok(own) = shared_range(step.replica(), self.peer, what, &range.from, &range.to, usize::MAX)
         {
-            let tasks = own.rows.iter().filter_map(|(key, _)| task_for_own(what, key));
+            let tasks = own.rows.iter().filter_map(|(key, _)| task_for_row(what, key));
             self.tasks.extend(tasks);
         }
         self.work(step)
-    }
-
-    /// Splits a range into smaller ones, which are then compared one after the other. Returns false
-    /// if it cannot be split.
-    fn split(&mut self, step: &mut AntiEntropyStep<'_>, range: &KeyRange) -> bool {
-        let Some(Ok(pieces)) = self
-            .what()
-            .map(|what| shared_pieces(step.replica_mut(), self.peer, what, range))
-        else {
-            return false;
-        };
-        let can = pieces.len() > 1;
-        if can {
-            let ends = in_groups(pieces, range).into_iter().map(|(to, _)| (to, None));
-            self.push_pieces(range.clone(), ends.collect());
-        }
-        can
-    }
-
-    /// Queues the subranges of a range for comparison. Ignores them unless they lie in order within the range, because
-    /// splitting could otherwise go on without end.
-    fn push_pieces(&mut self, range: KeyRange, pieces: Vec<(Vec<u8>, Option<Fingerprint>)>) {
-        if pieces.len() < 2 {
-            return;
-        }
-        let mut from = range.from;
-        let mut pending = Vec::with_capacity(pieces.len());
-        let last = pieces.len() - 1;
-        for (at, (to, fingerprint)) in pieces.into_iter().enumerate() {
-            let to = if at == last { range.to.clone() } else { to };
-            let is_forward = to > from || at == last && to.is_empty();
-            if !is_forward || !range.to.is_empty() && to > range.to {
-                return;
-            }
-            pending.push((KeyRange::new(from, to.clone()), fingerprint));
-            from = to;
-        }
-        self.pending.extend(pending.into_iter().rev());
     }
 
     fn await_repairs(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
@@ -460,6 +453,7 @@ impl Operation<AntiEntropyLayer> for CompareOp {
                 Progress::Until(step.now().mono_us)
             }
             _ if self.naming.is_some() => self.advance_naming(step, OperationEvent::Reply(from, message)),
+            Message::PullReply { reply, .. } => self.take_offer_reply(step, *reply),
             Message::CompareReply { result, .. } if from == self.peer && self.awaits_reply => {
                 self.take_answer(step, result)
             }
@@ -475,30 +469,25 @@ impl Operation<AntiEntropyLayer> for CompareOp {
         if self.naming.is_some() {
             return self.advance_naming(step, OperationEvent::Timer);
         }
-        self.attempts += 1;
-        let gives_up = self.attempts > ATTEMPTS_MAX;
-        if self.fetch_count > 0 {
-            return if gives_up {
-                self.finish(step)
-            } else {
-                self.send_fetch(step)
-            };
-        }
-        match self.what() {
-            Some(what) if self.awaits_reply => {
-                if gives_up {
-                    self.finish(step)
-                } else {
-                    self.send_question(step, what)
-                }
-            }
-            _ => self.work(step),
+        let is_waiting = self.offer.is_some() || self.fetch_count > 0 || self.awaits_reply;
+        let Some(what) = self.what().filter(|_| is_waiting) else {
+            return self.work(step);
+        };
+        self.attempts += u32::from(self.offer.as_mut().is_none_or(|offer| offer.repeat_if_overdue(step)));
+        if self.attempts > ATTEMPTS_MAX {
+            self.finish(step)
+        } else if self.offer.is_some() {
+            Progress::Until(step.now().after_ms(RESEND_MS))
+        } else if self.fetch_count > 0 {
+            self.send_fetch(step)
+        } else {
+            self.send_question(step, what)
         }
     }
 
-    fn layout_changed(&mut self, step: &mut AntiEntropyStep<'_>) -> Option<Progress> {
+    fn layout_changed(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         (self.missing, self.is_partial) = (None, true);
-        Some(self.finish(step))
+        self.finish(step)
     }
 
     fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, node: NodeId) -> Progress {

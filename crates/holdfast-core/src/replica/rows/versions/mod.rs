@@ -22,7 +22,7 @@ use crate::replica::rows::Rows;
 use crate::replica::rows::held::{Held, RowSource};
 use crate::replica::step::Step;
 use crate::types::content::BodyForm;
-use crate::types::ids::{Dot, PartId, Tick, VersionId};
+use crate::types::ids::{Dot, PartId, VersionId};
 use crate::types::place::{Place, after_key, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::record::Record;
@@ -235,18 +235,6 @@ impl Rows<'_> {
             highest = highest.max(null.context().highest_dot());
         }
         Ok(highest)
-    }
-
-    /// The highest tick among a home's versions of a key, or the tick after it if that version has been removed.
-    pub(in crate::replica) fn tick_of_last_change(&self, place: &Place) -> Result<Tick, ReadError> {
-        let row = read_newest(&mut self.io().storage(), Held::AsHome, place)?;
-        let of_newest = row.newest.map(|record| record.decode().tick_max());
-        let is_removed = row.records > 0 && of_newest < Some(row.highest.tick);
-        Ok(if is_removed {
-            row.highest.tick.next()
-        } else {
-            row.highest.tick
-        })
     }
 
     /// Like [`Self::highest_dot`], but on corruption it rebuilds the index, schedules a read repair and retries once.

@@ -1,37 +1,49 @@
 //! The encoding of the messages between coordinators and homes about one key: places, copies, writes and answers.
 
-use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
-use crate::types::context::Context;
-use crate::types::fingerprint::Digest;
-use crate::types::ids::{BucketId, ChunkId, Dot, ObjectKey, Partition, VersionId};
+use crate::types::ids::{Dot, ObjectKey, VersionId};
 use crate::types::place::{Place, VERSION_TAG};
-use crate::types::record::Record;
-use crate::types::storage::ChunkHeader;
-use crate::wire::format::field::{
-    Field, read_added, read_all, read_or_default, write_added, write_list, write_unless_default,
-};
-use crate::wire::format::limit::{BODY_ROW_BYTES_MAX, OBJECT_KEY_BYTES_MAX};
+use crate::wire::format::encoding::{Added, BODY_ROW, Limited, ListOf, Plain, UnlessDefault};
+use crate::wire::format::field::Field;
+use crate::wire::format::limit::OBJECT_KEY_BYTES_MAX;
 use crate::wire::format::record;
-use crate::wire::message::{OpId, ReadResult, RecordCopy, ReplicaWrite, WritePurpose, WriteReceipt};
+use crate::wire::format::table::{in_order, tagged};
+use crate::wire::message::{ReadResult, RecordCopy, ReplicaWrite, WritePurpose, WriteReceipt};
 use crate::wire::request::WantedBodies;
 
-/// Writes body rows, each with its dot.
-pub fn write_bodies(to: &mut Encoder, bodies: &[(Dot, Bytes)]) {
-    to.count(bodies.len());
-    for (dot, body) in bodies {
-        dot.write(to);
-        to.bytes(body);
-    }
+/// Body rows, each with its dot. They are read as slices of the message's head, without a copy.
+pub(super) const BODIES: ListOf<(Plain, Limited)> = ListOf((Plain, BODY_ROW));
+
+in_order! {
+    ObjectKey: bucket, key;
+    RecordCopy: record, bodies as BODIES;
+    ReplicaWrite: op, place, own_context, copy, multipart, becomes_current as UnlessDefault, purpose, stands_for;
+    WriteReceipt: context, higher as Added, beyond, stands_for;
 }
 
-/// Reads body rows as slices of the message's head, without copying them.
-pub fn read_bodies(from: &mut Decoder<'_>) -> Result<Vec<(Dot, Bytes)>, DecodeError> {
-    read_all(from, Dot::BYTES_MIN + 1, |from| {
-        Ok((Dot::read(from)?, from.bytes("row of a body", BODY_ROW_BYTES_MAX)?))
-    })
+tagged! {
+    WantedBodies, "choice of bodies":
+    0 None;
+    1 Newest;
+    2 All;
+}
+
+tagged! {
+    WritePurpose, "purpose of a write":
+    0 Commit;
+    1 Repair;
+    2 Handoff;
+}
+
+tagged! {
+    ReadResult, "answer to a read":
+    0 Absent;
+    1 Same;
+    2 Copy(copy);
+    3 Versions(held);
+    4 Recalled(recalled);
 }
 
 pub fn capacity_of_bodies(bodies: &[(Dot, Bytes)]) -> usize {
@@ -48,30 +60,6 @@ pub fn capacity_of_read(read: &ReadResult) -> usize {
         ReadResult::Copy(copy) => capacity_of_copy(copy),
         ReadResult::Recalled(recalled) => record::capacity_of(&recalled.record),
         ReadResult::Versions(held) => held.copies.iter().map(capacity_of_copy).sum(),
-    }
-}
-
-impl Field for OpId {
-    const BYTES_MIN: usize = 8;
-
-    fn write(&self, to: &mut Encoder) {
-        to.u64(self.0);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        from.u64().map(Self)
-    }
-}
-
-impl Field for Digest {
-    const BYTES_MIN: usize = 16;
-
-    fn write(&self, to: &mut Encoder) {
-        to.raw(&self.0);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        from.array().map(Self)
     }
 }
 
@@ -116,182 +104,5 @@ impl Field for Place {
             key: key.into(),
             version: version.unwrap_or_default(),
         })
-    }
-}
-
-impl Field for ObjectKey {
-    const BYTES_MIN: usize = BucketId::BYTES_MIN + 1;
-
-    fn write(&self, to: &mut Encoder) {
-        self.bucket.write(to);
-        to.str(&self.key);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            bucket: Field::read(from)?,
-            key: from.str("key", OBJECT_KEY_BYTES_MAX)?,
-        })
-    }
-}
-
-impl Field for ChunkHeader {
-    const BYTES_MIN: usize = ChunkId::BYTES_MIN + Partition::BYTES_MIN + ObjectKey::BYTES_MIN + 4 + 8;
-
-    fn write(&self, to: &mut Encoder) {
-        self.id.write(to);
-        self.partition.write(to);
-        self.owner.write(to);
-        to.u32(self.length);
-        to.u64(self.commit_deadline_ms);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            id: Field::read(from)?,
-            partition: Field::read(from)?,
-            owner: Field::read(from)?,
-            length: from.u32()?,
-            commit_deadline_ms: from.u64()?,
-        })
-    }
-}
-
-impl Field for WantedBodies {
-    const BYTES_MIN: usize = 1;
-
-    fn write(&self, to: &mut Encoder) {
-        to.u8(match self {
-            Self::None => 0,
-            Self::Newest => 1,
-            Self::All => 2,
-        });
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        match from.u8()? {
-            0 => Ok(Self::None),
-            1 => Ok(Self::Newest),
-            2 => Ok(Self::All),
-            tag => Err(DecodeError::BadTag {
-                what: "choice of bodies",
-                tag,
-            }),
-        }
-    }
-}
-
-impl Field for RecordCopy {
-    const BYTES_MIN: usize = Record::BYTES_MIN + 1;
-
-    fn write(&self, to: &mut Encoder) {
-        self.record.write(to);
-        write_bodies(to, &self.bodies);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            record: Field::read(from)?,
-            bodies: read_bodies(from)?,
-        })
-    }
-}
-
-impl Field for ReplicaWrite {
-    const BYTES_MIN: usize = OpId::BYTES_MIN + Place::BYTES_MIN + Context::BYTES_MIN + RecordCopy::BYTES_MIN + 3;
-
-    fn write(&self, to: &mut Encoder) {
-        self.op.write(to);
-        self.place.write(to);
-        self.own_context.write(to);
-        self.copy.write(to);
-        write_list(to, &self.multipart);
-        write_unless_default(to, &self.becomes_current);
-        to.u8(match self.purpose {
-            WritePurpose::Commit => 0,
-            WritePurpose::Repair => 1,
-            WritePurpose::Handoff => 2,
-        });
-        self.stands_for.write(to);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            op: Field::read(from)?,
-            place: Field::read(from)?,
-            own_context: Field::read(from)?,
-            copy: Field::read(from)?,
-            multipart: Field::read(from)?,
-            becomes_current: read_or_default(from)?,
-            purpose: match from.u8()? {
-                0 => WritePurpose::Commit,
-                1 => WritePurpose::Repair,
-                2 => WritePurpose::Handoff,
-                tag => {
-                    return Err(DecodeError::BadTag {
-                        what: "purpose of a write",
-                        tag,
-                    });
-                }
-            },
-            stands_for: Field::read(from)?,
-        })
-    }
-}
-
-impl Field for WriteReceipt {
-    const BYTES_MIN: usize = Context::BYTES_MIN + 1 + 1;
-
-    fn write(&self, to: &mut Encoder) {
-        self.context.write(to);
-        write_added(to, self.higher.as_ref());
-        self.beyond.write(to);
-        to.u8(self.stands_for);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            context: Field::read(from)?,
-            higher: read_added(from)?,
-            beyond: Field::read(from)?,
-            stands_for: from.u8()?,
-        })
-    }
-}
-
-impl Field for ReadResult {
-    const BYTES_MIN: usize = 1;
-
-    fn write(&self, to: &mut Encoder) {
-        match self {
-            Self::Absent => to.u8(0),
-            Self::Same => to.u8(1),
-            Self::Copy(copy) => {
-                to.u8(2);
-                copy.write(to);
-            }
-            Self::Versions(held) => {
-                to.u8(3);
-                held.write(to);
-            }
-            Self::Recalled(recalled) => {
-                to.u8(4);
-                recalled.write(to);
-            }
-        }
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        match from.u8()? {
-            0 => Ok(Self::Absent),
-            1 => Ok(Self::Same),
-            2 => RecordCopy::read(from).map(Self::Copy),
-            3 => Field::read(from).map(Self::Versions),
-            4 => Field::read(from).map(Self::Recalled),
-            tag => Err(DecodeError::BadTag {
-                what: "answer to a read",
-                tag,
-            }),
-        }
     }
 }

@@ -22,16 +22,16 @@ use crate::wire::operation::{Operation, Progress};
 /// The pause between two polls of a machine's surviving disks while reads wait for them to agree, in milliseconds.
 const RETRY_MS: u64 = 200;
 /// The pause between two polls of a half that serves reads, and the timeout of each poll, in milliseconds.
-const SURVEY_MS: u64 = 1_000;
+const POLL_MS: u64 = 1_000;
 
-pub(crate) struct HalfSurveyOp {
+pub(crate) struct HalfCheckOp {
     id: OpId,
     half: Half,
     awaited: BTreeSet<NodeId>,
     deadline_us: u64,
 }
 
-impl HalfSurveyOp {
+impl HalfCheckOp {
     pub(crate) fn spawn_if_due(step: &mut LayoutStep<'_>) {
         let (now, layout) = (step.now(), step.layout());
         if now.mono_us < step.membership().half_watch.check_us {
@@ -41,7 +41,7 @@ impl HalfSurveyOp {
         let watch = &mut step.io_mut().membership.half_watch;
         (watch.check_us, watch.is_half_up) = (now.after_ms(RETRY_MS), lost.is_some());
         watch.agreed.take_if(|half| Some(&half.lost) != lost.as_ref());
-        let Some(lost) = lost.filter(|_| !watch.is_surveying) else {
+        let Some(lost) = lost.filter(|_| !watch.is_checking) else {
             return;
         };
         let members = layout.members().iter().map(|member| member.id);
@@ -57,21 +57,21 @@ impl HalfSurveyOp {
                 guarantors: Vec::new(),
             },
             awaited,
-            deadline_us: now.after_ms(SURVEY_MS),
+            deadline_us: now.after_ms(POLL_MS),
         };
-        step.io_mut().membership.half_watch.is_surveying = true;
+        step.io_mut().membership.half_watch.is_checking = true;
         step.begun.push(Box::new(op));
     }
 }
 
-fn end_survey(step: &mut LayoutStep<'_>, pause_ms: u64) -> Progress {
+fn end_check(step: &mut LayoutStep<'_>, pause_ms: u64) -> Progress {
     let check_us = step.now().after_ms(pause_ms);
     let watch = &mut step.io_mut().membership.half_watch;
-    (watch.is_surveying, watch.check_us) = (false, check_us);
+    (watch.is_checking, watch.check_us) = (false, check_us);
     Progress::Done
 }
 
-impl Operation<LayoutLayer> for HalfSurveyOp {
+impl Operation<LayoutLayer> for HalfCheckOp {
     fn id(&self) -> OpId {
         self.id
     }
@@ -91,7 +91,7 @@ impl Operation<LayoutLayer> for HalfSurveyOp {
         } = message
         else {
             step.io_mut().membership.half_watch.agreed = None;
-            return end_survey(step, RETRY_MS);
+            return end_check(step, RETRY_MS);
         };
         self.half.has_restarted |= !is_confirmed;
         self.awaited.remove(&from);
@@ -100,19 +100,19 @@ impl Operation<LayoutLayer> for HalfSurveyOp {
         }
         let now_us = step.now().mono_us;
         step.io_mut().membership.half_watch.agree(self.half.clone(), now_us);
-        end_survey(step, SURVEY_MS)
+        end_check(step, POLL_MS)
     }
 
     /// Retries a poll that has timed out. The half keeps serving, because each read waits for the slow disk anyway.
     fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
-        end_survey(step, RETRY_MS)
+        end_check(step, RETRY_MS)
     }
 
     fn peer_down(&mut self, step: &mut LayoutStep<'_>, _: NodeId) -> Progress {
-        end_survey(step, 0)
+        end_check(step, 0)
     }
 
-    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
-        Some(end_survey(step, 0))
+    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        end_check(step, 0)
     }
 }

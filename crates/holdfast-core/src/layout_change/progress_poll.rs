@@ -6,55 +6,41 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use crate::layout::{Cover, Layout, MemberRole};
 use crate::layout_change::{ChooseOp, LayoutLayer, LayoutStep};
 use crate::replica::parts::Parts;
+use crate::replica::poll::{Next, Poll, PollOp, Urgency};
 use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
 use crate::types::bucket::Copies;
+use crate::types::disk_class::DiskClass;
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::wire::layout_message::{LayoutReply, LayoutReport, LayoutRequest};
 use crate::wire::message::{Message, OpId};
-use crate::wire::operation::{Operation, Progress};
 
-/// The timeout for a member's progress report, in milliseconds. The member syncs its disk before it reports.
-const SURVEY_MS: u64 = 3_000;
+/// A member syncs its disk before it reports. It is asked only once, because the next poll follows soon.
+const URGENCY: Urgency = Urgency {
+    class: DiskClass::Client,
+    resend_ms: 3_000,
+    timeout_ms: 3_000,
+    deadline_us: u64::MAX,
+};
 
-pub(super) struct SurveyOp {
-    id: OpId,
-    awaited: BTreeSet<NodeId>,
+#[derive(Default)]
+pub(super) struct ProgressPoll {
     reports: BTreeMap<NodeId, LayoutReport>,
-    deadline_us: u64,
 }
 
-impl SurveyOp {
+impl ProgressPoll {
     pub(super) fn spawn(step: &mut LayoutStep<'_>) {
-        let members = step.layout().members().iter().map(|member| member.id);
-        let op = Self {
-            id: step.new_op(),
-            awaited: members.filter(|node| step.is_up(*node)).collect(),
-            reports: BTreeMap::new(),
-            deadline_us: step.now().after_ms(SURVEY_MS),
+        let propose = |step: &mut LayoutStep<'_>, next: Option<Layout>| {
+            step.work.steering -= 1;
+            if let Some(next) = next {
+                ChooseOp::propose(step, next);
+            }
         };
+        let op = PollOp::<LayoutLayer, _>::new(step.new_op(), Self::default(), URGENCY, Box::new(propose));
         step.work.steering += 1;
         step.begun.push(Box::new(op));
-    }
-
-    /// Stops waiting for a member's progress report. After the last one, proposes the next layout if it is ready.
-    fn stop_awaiting(&mut self, step: &mut LayoutStep<'_>, node: NodeId) -> Progress {
-        self.awaited.remove(&node);
-        if self.awaited.is_empty() {
-            self.conclude(step)
-        } else {
-            Progress::Until(self.deadline_us)
-        }
-    }
-
-    fn conclude(&self, step: &mut LayoutStep<'_>) -> Progress {
-        step.work.steering -= 1;
-        if let Some(next) = self.next_layout(step) {
-            ChooseOp::propose(step, next);
-        }
-        Progress::Done
     }
 
     fn next_layout(&self, step: &LayoutStep<'_>) -> Option<Layout> {
@@ -118,39 +104,34 @@ fn would_end_host_cover(step: &LayoutStep<'_>) -> bool {
         && !layout.gives_up()
 }
 
-impl Operation<LayoutLayer> for SurveyOp {
-    fn id(&self) -> OpId {
-        self.id
+impl Poll<LayoutLayer> for ProgressPoll {
+    /// The next layout, if the members are ready for it.
+    type Outcome = Option<Layout>;
+
+    fn begin(&mut self, step: &LayoutStep<'_>) -> Next<Self::Outcome> {
+        Next::Ask(step.layout().members().iter().map(|member| member.id).collect())
     }
 
-    fn start(&mut self, step: &mut LayoutStep<'_>) -> Progress {
-        for member in &self.awaited {
-            ask_about_layout(step.replica_mut(), *member, self.id, LayoutRequest::Report);
-        }
-        Progress::Until(self.deadline_us)
+    fn ask(&self, step: &mut LayoutStep<'_>, member: NodeId, op: OpId) {
+        ask_about_layout(step.replica_mut(), member, op, LayoutRequest::Report);
     }
 
-    fn reply(&mut self, step: &mut LayoutStep<'_>, from: NodeId, message: Message) -> Progress {
+    fn take_reply(&mut self, from: NodeId, reply: Message) -> bool {
         if let Message::LayoutReply {
             result: Ok(LayoutReply::Report(report)),
             ..
-        } = message
+        } = reply
         {
             self.reports.insert(from, report);
         }
-        self.stop_awaiting(step, from)
+        true
     }
 
-    fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
-        self.conclude(step)
+    fn conclude(&mut self, step: &LayoutStep<'_>) -> Next<Self::Outcome> {
+        Next::Answer(self.next_layout(step))
     }
 
-    fn peer_down(&mut self, step: &mut LayoutStep<'_>, node: NodeId) -> Progress {
-        self.stop_awaiting(step, node)
-    }
-
-    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
-        step.work.steering -= 1;
-        Some(Progress::Done)
+    fn layout_changed(&mut self, _: &LayoutStep<'_>) -> Next<Self::Outcome> {
+        Next::Answer(None)
     }
 }
