@@ -74,6 +74,9 @@ pub enum Exemption {
     /// `ChunksSurvive`: the chunk was acknowledged on one machine, while the coordinator's layout accepted single copies for
     /// one of its homes, and the uncovered members were away. The copy lies on none of them (rule W3).
     SingleCopyAccepted,
+    /// `TrustEarned`: the members that confirmed an old copy knew of later starts, but of no later write, and the copy was
+    /// restarted until its boot number had passed theirs. A disk that crashed before it was confirmed looks the same (rule S1).
+    OldCopyPassedKnownBoots,
 }
 
 /// How often each exemption was used.

@@ -3,7 +3,7 @@
 //! While faults last, both happen to one machine only: an acknowledged write is on W disks, so
 //! nothing helps against the loss of W. A second machine loses its disk if W is 3, or once the cluster is repaired.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::types::ids::{ActorId, NodeId, Tick};
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
@@ -119,6 +119,7 @@ impl World {
             of.first_layout = Some(newest);
         }
         of.is_old_copy = copies.is_some();
+        of.known_only_by_boot.clear();
         monitor.trace.line(self.now_us, || {
             format!("n{member} has another disk (old copy: {})", copies.is_some())
         });
@@ -152,7 +153,10 @@ impl World {
                     monitor.coverage.note_fault(FaultKind::OldCopy);
                     monitor.coverage.note(Situation::CopiesPutBack);
                     let restart_after_us = self.fault_rng.between(1_000, 5_000_000);
-                    return self.replace_disk(monitor, victim, copy.store, Some(&copy.copies), restart_after_us);
+                    let known_only_by_boot = self.known_only_by_boot(&copy);
+                    self.replace_disk(monitor, victim, copy.store, Some(&copy.copies), restart_after_us);
+                    self.members[victim].known_only_by_boot = known_only_by_boot;
+                    return;
                 }
                 Some(copy) => Some(copy),
                 None => self.copy_disk(monitor),
@@ -186,7 +190,7 @@ impl World {
         rotten.any(|id| (self.members.iter()).all(|of| of.disk.stored((id.partition, id.chunk)).is_none()))
     }
 
-    /// Whether every other member knows of later writes. Without that knowledge no rule can detect the old copy.
+    /// Whether every other member knows of a later start or write. Without that knowledge no rule can detect the old copy.
     fn is_known_as_old(&self, copy: &DiskBackup) -> bool {
         let victim = self.victim();
         self.present()
@@ -197,6 +201,18 @@ impl World {
                     facts.actor == copy.actor && (facts.boot > copy.boot || facts.tick_bound > copy.bound)
                 })
             })
+    }
+
+    /// The other members that know of no higher tick bound than the backup has, each with the victim's last known boot.
+    fn known_only_by_boot(&self, copy: &DiskBackup) -> BTreeMap<NodeId, u64> {
+        let victim = self.victim();
+        let others = self.present().into_iter().filter(|other| *other != victim);
+        others
+            .filter_map(|other| {
+                let facts = self.facts_at(other, self.ids[victim])?;
+                (facts.tick_bound <= copy.bound).then_some((self.ids[other], facts.boot))
+            })
+            .collect()
     }
 
     /// What a running member knows about another.

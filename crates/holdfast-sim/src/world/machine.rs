@@ -1,6 +1,7 @@
 //! A simulated machine: its clocks, its disk, and its process with the connections that this
 //! believes to have.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_core::layout::{Layout, LayoutStamp};
@@ -34,6 +35,9 @@ pub struct SimulatedMachine {
     /// Whether its disk is an old backup and the node has not noticed yet. What such a disk names
     /// may rightly be gone.
     pub is_old_copy: bool,
+    /// The members that had heard of no higher tick bound when this old copy was restored, each with the last boot
+    /// number that it knew. Such a member recognises the copy only up to that boot (rule S1).
+    pub known_only_by_boot: BTreeMap<NodeId, u64>,
     /// Whether every layout so far has promised to survive the loss of its host (rule K6).
     pub is_host_expendable: bool,
     /// The layout that it starts with on an empty disk. `None`: it has not joined.
@@ -115,6 +119,7 @@ impl SimulatedMachine {
             is_disk_lost: false,
             has_lost_pieces: false,
             is_old_copy: false,
+            known_only_by_boot: BTreeMap::new(),
             is_host_expendable: true,
             has_lost_batches: false,
             first_layout: None,

@@ -12,6 +12,7 @@ use crate::checkers::failures::holdings::Stored;
 use crate::checkers::failures::trust::{self, Conduct, DiskReport};
 use crate::checkers::layouts::fences::stamp_of;
 use crate::coverage::Situation;
+use crate::exemptions::Exemption;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
@@ -108,23 +109,21 @@ impl World {
                 "the member is alone, or its layout has changed in this step",
             );
         }
+        let (conduct, age_us) = (&self.rules.conduct[member], self.now_us - of.up_since_us);
+        let is_alive =
+            |other: NodeId| node.is_up(other) && self.number_of(other).is_some_and(|at| self.members[at].is_up());
+        let unconfirmed = conduct.check_confirmed(node, of.id, age_us, is_alive);
+        let excuse = (unconfirmed.is_none() && conduct.has_passed_known_boots(node, &of.known_only_by_boot))
+            .then_some(Exemption::OldCopyPassedKnownBoots);
         let found = if of.is_old_copy {
             Some("trusts an old copy of its disk".to_owned())
         } else {
-            let age_us = self.now_us - of.up_since_us;
-            let is_alive =
-                |other: NodeId| node.is_up(other) && self.number_of(other).is_some_and(|at| self.members[at].is_up());
             let refilled = (of.is_disk_lost && !of.disk.was_trusted)
                 .then(|| trust::check_refill_time(age_us, self.plan.message_life_ms));
-            refilled
-                .flatten()
-                .or_else(|| self.rules.conduct[member].check_confirmed(node, of.id, age_us, is_alive))
+            refilled.flatten().or(unconfirmed)
         };
-        monitor.report(
-            self.now_us,
-            Promise::TrustEarned,
-            found.map(|what| format!("n{member} {what}")),
-        );
+        let found = found.map(|what| format!("n{member} {what}"));
+        monitor.report_unless(self.now_us, Promise::TrustEarned, found, excuse);
     }
 
     pub(crate) fn check_rows_aside(&self, monitor: &mut Monitor, member: usize) {

@@ -202,6 +202,13 @@ impl Conduct {
         })
     }
 
+    /// Whether every member that has answered knew the disk only by a boot number below that of this process.
+    #[must_use]
+    pub fn has_passed_known_boots(&self, node: &Node, known_only_by_boot: &BTreeMap<NodeId, u64>) -> bool {
+        let is_passed = |member| known_only_by_boot.get(member).is_some_and(|boot| *boot < node.boot());
+        !self.confirmers.is_empty() && self.confirmers.iter().all(is_passed)
+    }
+
     /// Checks a process that sets its rows aside because of a damaged table.
     #[must_use]
     pub fn check_rows_aside(&self, now_us: u64, node: &Node, is_full: bool) -> Option<String> {
