@@ -31,6 +31,8 @@ pub enum Exemption {
     ThirdCopyLost,
     /// `BudgetHolds`: a record's hint was lost with its stand-in, and its homes have not had the time to compare (rule T1).
     HintLostWithStandIn,
+    /// `BudgetHolds`: a deleted bucket, whose W no longer counts, has left only tombstones and garbage (rules T1, B5).
+    OnlyGarbageOfDeletedBucket,
     /// `ReadsCurrent`: the disks of a single machine serve without an observer (rule Q6).
     SingleMachineServes,
     /// `HomesFirst`: gossip has not yet noticed the end of a fault between the reader and this home (rule F3).

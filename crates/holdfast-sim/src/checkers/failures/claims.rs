@@ -227,7 +227,7 @@ impl World {
                     *losses = self.claim_or_decline(monitor, *reader);
                 }
                 if !losses.is_empty() {
-                    self.judge(monitor, *reader, losses, &stored, &holders);
+                    self.judge(monitor, &budgets.holdings, *reader, losses, &stored, &holders);
                 }
             }
         }
@@ -263,14 +263,24 @@ impl World {
             match &budgets.holdings.endangered(&new, &self.disks(monitor))[..] {
                 [] => monitor.kept(Promise::BudgetHolds),
                 endangered => {
-                    (endangered.iter()).for_each(|(stored, holders)| self.judge(monitor, reader, &new, stored, holders))
+                    for (stored, holders) in endangered {
+                        self.judge(monitor, &budgets.holdings, reader, &new, stored, holders);
+                    }
                 }
             }
         }
         budgets.claims.insert(reader, (inputs, losses));
     }
 
-    fn judge(&self, monitor: &mut Monitor, reader: usize, losses: &[MachineSet], stored: &Stored, holders: &Holders) {
+    fn judge(
+        &self,
+        monitor: &mut Monitor,
+        holdings: &Holdings,
+        reader: usize,
+        losses: &[MachineSet],
+        stored: &Stored,
+        holders: &Holders,
+    ) {
         let mut fatal = losses.iter().filter(|lost| !holders.survive(**lost));
         let is_excused = |lost: MachineSet| matches!(stored, Stored::Write(..)) && self.takes_rest_of_lost_hint(lost);
         let unexcused = fatal.clone().find(|lost| !is_excused(**lost));
@@ -278,7 +288,15 @@ impl World {
             let budget = self.node_of(reader).map(Node::budget);
             format!("{stored} lies on {holders:?}, and would be lost with {lost:?}, but n{reader} says {budget:?}")
         });
-        let excuse = unexcused.is_none().then_some(Exemption::HintLostWithStandIn);
+        let is_garbage_of_deleted_bucket = || {
+            let disks = self.disks(monitor);
+            let known = self.node_of(reader).zip(disks.bucket_of(stored));
+            known.is_some_and(|(node, id)| node.registry().is_deleted(id) && !holdings.has_objects_in(id, &disks))
+        };
+        let excuse = match unexcused {
+            None => Some(Exemption::HintLostWithStandIn),
+            Some(_) => is_garbage_of_deleted_bucket().then_some(Exemption::OnlyGarbageOfDeletedBucket),
+        };
         monitor.report_unless(self.now_us, Promise::BudgetHolds, found, excuse);
     }
 

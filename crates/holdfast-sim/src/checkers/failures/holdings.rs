@@ -8,8 +8,9 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_core::types::content::SiblingKind;
 use holdfast_core::types::erasure::{Piece, PieceId};
-use holdfast_core::types::ids::{ChunkId, Dot, PartId, Partition};
+use holdfast_core::types::ids::{BucketId, ChunkId, Dot, PartId, Partition};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
 use holdfast_core::types::storage::{Space, Storage};
@@ -100,9 +101,22 @@ impl Disks<'_> {
 
     fn has_seen(&self, stored: &Stored) -> bool {
         let Stored::Write(row, dot) = stored else { return true };
+        self.kind_of(row, *dot).is_some()
+    }
+
+    /// The kind of a sibling, if any disk has it.
+    fn kind_of(&self, row: &[u8], dot: Dot) -> Option<SiblingKind> {
         let mut records =
             (0..self.stores.len()).flat_map(|machine| HELD.map(|(space, _)| self.record_on(machine, space, row)));
-        records.any(|record| record.is_some_and(|record| record.find(*dot).is_some()))
+        records.find_map(|record| Some(record?.find(dot)?.content.kind))
+    }
+
+    #[must_use]
+    pub fn bucket_of(&self, stored: &Stored) -> Option<BucketId> {
+        match stored {
+            Stored::Write(row, _) => Place::parse(row).map(|(place, _)| place.bucket),
+            Stored::Chunk(_, id) => self.chunks.by_id.get(id).map(|chunk| chunk.settings.id),
+        }
     }
 
     fn record_on(&self, machine: usize, space: Space, row: &[u8]) -> Option<Record> {
@@ -234,6 +248,16 @@ impl Holdings {
                 .extend((count_in(holders) < count_before).then(|| stored.clone()));
             is_needed
         });
+    }
+
+    /// Whether an acknowledged write of this bucket that nothing has replaced is more than a tombstone.
+    #[must_use]
+    pub fn has_objects_in(&self, bucket: BucketId, disks: &Disks<'_>) -> bool {
+        let mut of_bucket = (self.holders.keys()).filter(|stored| disks.bucket_of(stored) == Some(bucket));
+        of_bucket.any(|stored| match stored {
+            Stored::Write(row, dot) => (disks.kind_of(row, *dot)).is_some_and(|kind| kind != SiblingKind::Deleted),
+            Stored::Chunk(..) => false,
+        })
     }
 
     #[must_use]
