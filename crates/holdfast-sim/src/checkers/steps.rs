@@ -69,7 +69,7 @@ pub(crate) struct RuleEvidence {
     /// By member.
     pub(crate) handovers: Vec<Option<Handover>>,
     pub(crate) differences: Differences,
-    choices: Choices,
+    pub(crate) choices: Choices,
     pub(crate) budgets: Budgets,
     /// By member.
     pub(crate) conduct: Vec<Conduct>,
@@ -200,11 +200,7 @@ impl World {
             Message::LayoutReply {
                 op,
                 result: Ok(LayoutReply::Vote(vote)),
-            } => {
-                if let Some(accepted) = &vote.accepted {
-                    self.rules.choices.note_promise(to, *op, accepted);
-                }
-            }
+            } => self.note_layout_promise(to, *op, sender, vote),
             _ => {}
         }
     }
@@ -259,7 +255,7 @@ impl World {
                     monitor.judge(
                         now_us,
                         Promise::ProposalContinued,
-                        rules.choices.check_proposal(from, *ballot, next),
+                        rules.choices.check_proposal(*ballot, next),
                     );
                 }
                 _ => {}

@@ -13,13 +13,14 @@ use holdfast_core::types::paxos::Ballot;
 use holdfast_core::types::storage::{Space, WriteSeq};
 use holdfast_core::wire::format::rows::decode;
 use holdfast_core::wire::layout_message::{LayoutRequest, LayoutVote};
+use holdfast_core::wire::message::OpId;
 
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::trace_text;
 use crate::truth::chosen::ChosenLayouts;
-use crate::world::World;
 use crate::world::disk_history::{LAYOUT_VOTE_KEY, RowWrite};
+use crate::world::{Process, World};
 
 /// The key of a member's newest layout in [`Space::Meta`].
 const LAYOUT_KEY: &[u8] = b"layout";
@@ -136,11 +137,27 @@ impl World {
         if is_acceptance {
             self.check_promises(monitor, stamp, after.promised);
         }
+        if let Some((ballot, layout)) = &after.accepted {
+            let found = self.rules.choices.check_proposal(*ballot, layout);
+            monitor.judge(self.now_us, Promise::ProposalContinued, found);
+        }
         self.rules
             .claims
             .layout_votes
             .unsynced
             .push((member, write.seq, (stamp, after)));
+    }
+
+    /// Notes a vote that reaches a proposer, whose own promise counts once it is synced.
+    pub(crate) fn note_layout_promise(&mut self, proposer: usize, op: OpId, voter: NodeId, vote: &LayoutVote) {
+        let (of, synced) = (&self.members[proposer], &self.rules.claims.layout_votes.promised);
+        let Process::Up(node) = &of.process else { return };
+        let layout = node.layout();
+        let is_majority = |ballot, heard: &BTreeSet<NodeId>| {
+            let has_own = (synced.get(&(layout.stamp(), ballot))).is_some_and(|voters| voters.contains_key(&of.id));
+            layout.has_voter_majority(|voter| heard.contains(voter) || has_own && *voter == of.id)
+        };
+        (self.rules.choices).note_promise((proposer, op), (voter, vote), is_majority);
     }
 
     /// Checks that a vote which a member reports is synced, and hides no acceptance.
