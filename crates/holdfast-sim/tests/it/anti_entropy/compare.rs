@@ -15,7 +15,7 @@ use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Put, Request};
 
 use crate::members::edits;
-use crate::one_key::{etags, four_nodes, must_put, stored, value};
+use crate::one_key::{damage, etags, four_nodes, must_put, stored, value};
 use crate::small_cluster::{
     COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, is_of_registry, key, must_hold, node_at, put,
     settings,
@@ -459,4 +459,33 @@ fn a_comparison_restarts_if_the_layout_changes_while_the_disk_hangs() {
         let change = edits(&[LayoutEdit::Tune(tuned)]);
         cluster.change(1, change).expect("a majority chooses it");
     });
+}
+
+/// A rotten row made a node's own list fail. The node took the list for empty, offered nothing, and counted the member
+/// as caught up.
+#[test]
+fn a_comparison_that_cannot_list_its_own_rows_is_incomplete() {
+    let mut cluster = SmallCluster::new(3);
+    cluster.isolate(2);
+    must_put(
+        &mut cluster,
+        1,
+        0,
+        Put {
+            key: key("rotten"),
+            ..value("old")
+        },
+    );
+    must_put(&mut cluster, 2, 0, value("missed"));
+    cluster.pass_ms(5_000);
+    cluster.part(0, 1);
+    damage(&mut cluster, 0, Space::Rows, &place_of("rotten"));
+    cluster.loses = |from, _, message| from == 2 && matches!(message, Message::Compare { .. });
+    cluster.join(0, 2);
+    cluster.pass_ms(10_000);
+    assert!(cluster.nodes[0].0.not_caught_up().contains(&node_at(2)) || stored(&cluster, 2, "k").is_some());
+    cluster.join(0, 1);
+    cluster.pass_ms(60_000);
+    assert_eq!(cluster.nodes[0].0.not_caught_up(), []);
+    assert!(stored(&cluster, 2, "k").is_some());
 }

@@ -114,10 +114,11 @@ impl CompareOp {
                     .push((KeyRange::new(cut.to.clone(), range.to.clone()), None));
             }
             // If an unreadable range can be split, the parts that the disk can read are still compared.
+            // Otherwise the empty list below hides what the peer lacks, so the comparison must not count as complete.
             match &rows {
                 Err(Refusal::Io) if own.is_unknown() => self.failed_reads += 1,
-                Err(_) if what != ComparisonSubject::Chunks || self.split(step, range) => {}
-                Err(Refusal::Io) => self.failed_reads += 1,
+                Err(_) if self.split(step, range) => return,
+                Err(Refusal::Io) if what == ComparisonSubject::Chunks => self.failed_reads += 1,
                 Err(_) => self.is_partial = true,
                 Ok(_) => {}
             }
