@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::replica::parts::Parts;
-use crate::replica::rows::moved::PAGE_ROWS_MAX;
+use crate::replica::rows::moved::{MOVED_BYTES_MAX, PAGE_ROWS_MAX};
 use crate::replica::serve::write::merge_write;
 use crate::replica::step::{About, Step};
 use crate::types::event::ClusterEvent;
@@ -155,6 +155,7 @@ impl PullOp {
 
     /// Merges the holder's reply, and ends the batch. The records that did not fit into the reply stay waiting.
     fn take_records(&mut self, step: &mut AntiEntropyStep<'_>, fetched: MovedRows) -> Progress {
+        let reply_bytes = fetched.bytes().max(1);
         let (asked_count, mut copies) = (self.batch.len(), BTreeMap::from_iter(fetched.records));
         let settled_count = asked_count.min(fetched.key_count.max(1) as usize);
         for at in core::mem::take(&mut self.batch).into_iter().take(settled_count) {
@@ -166,7 +167,9 @@ impl PullOp {
                 own_digest(step),
                 repair_write(self.id, place.clone(), copy.record, copy.bodies),
             );
-            if merge_write(step.replica_mut(), self.holder, &write, 0).is_ok() && own_digest(step) != before {
+            let is_merged = merge_write(step.replica_mut(), self.holder, &write, 0).is_ok();
+            let after = own_digest(step);
+            if is_merged && after != before {
                 let (of, nodes) = (place.object_key(), alloc::vec![step.me()]);
                 step.tell(ClusterEvent::Repaired { of, nodes });
                 step.anti_entropy.key_repairs.repaired_count += 1;
@@ -174,7 +177,7 @@ impl PullOp {
                     .repair
                     .note_fetched(u64::from(self.asker.0 == step.me()));
             }
-            self.is_held[at] = own_digest(step) == Some(*digest);
+            self.is_held[at] = after == Some(*digest);
         }
         // A batch grows only after a prompt reply, because a slow disk would time out with a larger one.
         let was_prompt =
@@ -182,7 +185,9 @@ impl PullOp {
         if settled_count < asked_count {
             self.batch_records_max = settled_count;
         } else if was_prompt {
-            self.batch_records_max = PAGE_ROWS_MAX.min(2 * self.batch_records_max);
+            // The holder loads the bodies of the whole batch, so it should have no more records than fit into a reply.
+            let fitting_count = (MOVED_BYTES_MAX * settled_count as u64).div_ceil(reply_bytes) as usize;
+            self.batch_records_max = PAGE_ROWS_MAX.min(2 * self.batch_records_max).min(fitting_count);
         }
         step.anti_entropy.pulls.claims.remove(&self.id);
         Progress::Until(step.now().mono_us)

@@ -6,11 +6,12 @@ use std::rc::Rc;
 use bytes::Bytes;
 use holdfast_core::config::MESSAGE_LIFE_MS;
 use holdfast_core::node::Input;
+use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::PEER_LEVEL_MIN;
 use holdfast_core::wire::message::{Comparison, Message, ReadResult, RecordCopy};
 use holdfast_core::wire::pull_message::{PullReply, PullRequest};
-use holdfast_core::wire::request::Put;
+use holdfast_core::wire::request::{Put, PutValue};
 
 use crate::one_key::{damage, etags, four_nodes, must_put, place, row_of, sloppy_value, stored, value};
 use crate::small_cluster::{SmallCluster, key, node_at};
@@ -120,6 +121,37 @@ fn a_range_in_which_most_records_differ_is_listed_at_once() {
     cluster.pass_ms(10_000);
     assert_eq!(count_missing(&cluster, 2), 0);
     assert!(*lists.borrow() <= 3, "{lists:?}");
+}
+
+/// Every full reply doubled the next batch, so the holder loaded half as many bodies again as it could send.
+#[test]
+fn a_pull_asks_for_no_more_records_than_fit_into_a_reply() {
+    let mut cluster = SmallCluster::new(3);
+    cluster.isolate(2);
+    for number in 0..KEYS {
+        let mut put = Put {
+            key: key(&number.to_string()),
+            ..value("large")
+        };
+        if let PutValue::Object { body, .. } = &mut put.value {
+            *body = StoredBody::Inline(vec![0; 16 << 10].into());
+        }
+        must_put(&mut cluster, 1 + number, 0, put);
+    }
+    let asked = Rc::new(RefCell::new(0));
+    let seen = Rc::clone(&asked);
+    cluster.delay(move |_, _, message| {
+        if let Message::Pull { ask, .. } = message
+            && let PullRequest::Fetch(wanted) = &**ask
+        {
+            *seen.borrow_mut() += wanted.len();
+        }
+        false
+    });
+    cluster.join(0, 2);
+    cluster.pass_ms(10_000);
+    assert_eq!(count_missing(&cluster, 2), 0);
+    assert!(*asked.borrow() <= 120, "{asked:?}");
 }
 
 #[test]
