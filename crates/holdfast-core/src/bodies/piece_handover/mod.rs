@@ -4,7 +4,7 @@
 //!
 //! 1. Each home is asked which pieces it can confirm.
 //! 2. It is asked to make the others, within a window that adapts to its answers.
-//! 3. If a chunk turns out to be short, the homes of its key are asked whether they name it.
+//! 3. If a chunk turns out to be short, the homes of its key are asked whether they name it. If so, step 2 runs again.
 //! 4. The strays that all homes have confirmed are dropped. `offer.rs` decides that.
 //!
 //! **Invariant**: all confirmations are given under one stamp. So the owner must drop this when the layout changes.
@@ -235,12 +235,20 @@ impl PieceHandover {
             self.offers.iter_mut().for_each(|offer| offer.choose_counter(step));
         }
         if self.stage == Stage::Make && (self.scope == Scope::Count || self.has_made_all(step)) {
-            self.outcome.has_given_up = matches!(self.scope, Scope::Home(home) if self.silent.contains(&home));
+            self.outcome.has_given_up |= matches!(self.scope, Scope::Home(home) if self.silent.contains(&home));
             let asked = self.short_parts(step).into_iter();
             self.awaited = asked.flat_map(|(place, _)| step.buckets().homes_of(&place)).collect();
             (self.stage, self.questions, self.silent) = (Stage::Explain, 0, BTreeSet::new());
         }
         if self.stage == Stage::Explain && self.has_asked_all(step) {
+            let mut is_due = false;
+            for offer in &mut self.offers {
+                is_due |= offer.recheck_if_named();
+            }
+            if is_due {
+                self.stage = Stage::Make;
+                return self.advance(step);
+            }
             self.explain_shortages(step);
             return self.conclude(step);
         }
@@ -391,7 +399,7 @@ impl PieceHandover {
                 // Record now that the chunk lacks pieces, because a salvage may supply them before this page ends.
                 step.chunks_mut().pieces_mut().note_short(chunk);
                 offer.shortage = Some(Shortage::Unexplained);
-                HomeState::Unknown
+                HomeState::Short
             }
             // An unreachable chunk may be from an upload whose member died. It must not block a refill, for which that
             // member's removal waits.
@@ -458,10 +466,8 @@ impl PieceHandover {
         let (is_for_one, mut strays) = (matches!(self.scope, Scope::Home(_)), Vec::new());
         for offer in &self.offers {
             let (header, awaited) = (&offer.chunk.header, offer.awaited_home(!is_for_one));
-            if offer
-                .shortage
-                .map_or(awaited.is_none() && !is_for_one, |why| why == Shortage::Unnamed)
-            {
+            let is_whole = awaited.is_none() && (!is_for_one || offer.is_rechecked);
+            if offer.shortage.map_or(is_whole, |why| why == Shortage::Unnamed) {
                 step.chunks_mut().pieces_mut().forget_shortage(header.id);
             }
             if offer.has_conflict(step) {

@@ -18,6 +18,8 @@ pub(super) enum HomeState {
     Lacks,
     /// The home was asked to make its piece at this monotonic time, in microseconds.
     Making(u64),
+    /// The home has found too few pieces to make its own (rule E7).
+    Short,
     /// The home has its piece, but cannot confirm it because it abstains.
     Holds,
     Confirmed(ChecksumsDigest),
@@ -50,6 +52,8 @@ pub(super) struct Offer {
     /// The chunk's homes and their answers. Empty slots are left out.
     pub(super) homes: Vec<Home>,
     pub(super) shortage: Option<Shortage>,
+    /// The homes were asked to make their pieces again, after an object or upload was found to name the chunk.
+    pub(super) is_rechecked: bool,
     /// The chunk's missing pieces may still exist, because some members are away.
     pub(super) is_out_of_reach: bool,
     /// The chunk has nothing to do with erasure codes: its homes keep copies, and this disk has no fragment of it.
@@ -90,6 +94,7 @@ impl Offer {
             chunk,
             homes: placement.pieces().filter_map(home).collect(),
             shortage: None,
+            is_rechecked: false,
             is_out_of_reach: false,
             is_plain,
             is_kept: is_plain && is_handover && (is_joint || placement.is_home(step.me())),
@@ -129,6 +134,18 @@ impl Offer {
     /// Whether a home is asked to make its piece. Of a short chunk it can still fetch the very piece that this disk has.
     pub(super) fn may_be_made_by(&self, home: &Home) -> bool {
         self.shortage.is_none() || self.strays().any(|stray| stray.piece == home.piece)
+    }
+
+    /// Has the homes try once more if a short chunk is named, and returns whether it is. The write that an object names
+    /// may have ended after their surveys, so only a later survey shows a loss (rule E7).
+    pub(super) fn recheck_if_named(&mut self) -> bool {
+        let is_due = self.shortage == Some(Shortage::Named) && !self.is_out_of_reach && !self.is_rechecked;
+        if is_due {
+            (self.shortage, self.is_rechecked) = (None, true);
+            let short = self.homes.iter_mut().filter(|home| home.state == HomeState::Short);
+            short.for_each(|home| home.state = HomeState::Lacks);
+        }
+        is_due
     }
 
     fn strays(&self) -> impl Iterator<Item = &StoredPiece> {

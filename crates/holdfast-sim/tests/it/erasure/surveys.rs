@@ -3,6 +3,7 @@
 use holdfast_core::layout::LayoutEdit::{CancelConversion, Drain};
 use holdfast_core::types::erasure::Piece;
 use holdfast_core::types::event::ClusterEvent;
+use holdfast_core::types::garbage::GcRequest;
 use holdfast_core::wire::layout_message::LayoutReply;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::{PieceReply, PieceRequest};
@@ -125,6 +126,33 @@ fn a_chunk_that_is_written_again_during_the_last_survey_is_not_short() {
     erase(&mut cluster, c);
     cluster.delay(|_, _, message| {
         matches!(message, Message::PieceReply { reply, .. } if matches!(**reply, PieceReply::Survey { pass: 2, .. }))
+    });
+    edit(&mut cluster, b, Drain(node_at(a)));
+    wait_for(&mut cluster, |cluster| !cluster.delayed.is_empty());
+    write(&mut cluster, d);
+    commit(&mut cluster, d);
+    cluster.end_delays();
+    wait_for(&mut cluster, |cluster| is_at_rest(cluster.nodes[b].0.layout()));
+    assert!(!cluster.events.contains(&ClusterEvent::ChunkShort { of: key("k") }));
+    assert!(is_in_place(&cluster, b));
+}
+
+/// A home rightly called the chunk of a failed write short. The client repeated the write and stored its object before
+/// the homes of the key were asked, so a readable object was reported as lost.
+#[test]
+fn a_chunk_that_is_written_again_after_its_survey_is_not_reported() {
+    let (mut cluster, [a, b, c, d]) = coded::<2, 1, 4>(None);
+    write(&mut cluster, d);
+    erase(&mut cluster, b);
+    erase(&mut cluster, c);
+    cluster.delay(|_, _, message| {
+        matches!(
+            message,
+            Message::GcRequest {
+                ask: GcRequest::Named(_),
+                ..
+            }
+        )
     });
     edit(&mut cluster, b, Drain(node_at(a)));
     wait_for(&mut cluster, |cluster| !cluster.delayed.is_empty());
