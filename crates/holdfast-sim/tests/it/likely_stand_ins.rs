@@ -336,6 +336,41 @@ fn a_get_reads_the_homes_again_after_a_late_holder() {
     assert_eq!(shown(cluster.answer()), "new");
 }
 
+/// The first late holder has nothing, and makes the get discard the replies that are on their way. The second one has the
+/// write, or hands it to homes that have answered for the second time.
+#[test]
+fn a_get_hears_the_second_of_two_late_holders() {
+    for hands_off in [false, true] {
+        let mut cluster = SmallCluster::new(5);
+        let [reader, slow_home, writer, empty, holder] = settled_roles(&mut cluster).try_into().expect("five members");
+        miss_write(&mut cluster, &[reader, slow_home, empty], writer, reader);
+        cluster.isolate(writer);
+        let delay = |cluster: &mut SmallCluster, late: Vec<usize>, delays_handoff: bool| {
+            cluster.delay(move |from, to, message| match message {
+                Message::Read { .. } => late.contains(&to),
+                Message::ReadReply { .. } => from == slow_home,
+                other => delays_handoff && matches!(other, Message::Write(_)),
+            });
+            cluster.deliver_delayed();
+        };
+        delay(&mut cluster, vec![empty, holder], true);
+        cluster.loses_datagrams = true;
+        [reader, slow_home]
+            .into_iter()
+            .for_each(|home| cluster.join(home, holder));
+        cluster.begin(2, reader, get(settings(2)));
+        cluster.pass_whole_ms(2_500);
+        delay(&mut cluster, vec![holder], true);
+        delay(&mut cluster, vec![holder], !hands_off);
+        cluster.pass_whole_ms(1_000);
+        assert_eq!(cluster.nodes[holder].0.hints().is_empty(), hands_off);
+        assert!(cluster.answers().is_empty(), "the get still waits for a home");
+        delay(&mut cluster, Vec::new(), !hands_off);
+        cluster.end_delays();
+        assert_eq!(shown(cluster.answer()), "new");
+    }
+}
+
 /// An earlier get has found the holder silent, so this one gives it up before its own two seconds are over.
 #[test]
 fn a_get_asks_a_holder_again_that_became_long_silent_during_it() {
