@@ -47,6 +47,7 @@ pub struct WanLink {
     fault_of_writes: Mutex<Option<LinkFault>>,
     is_faulty: AtomicBool,
     is_down: AtomicBool,
+    holds_writes: AtomicBool,
 }
 
 impl WanLink {
@@ -82,12 +83,18 @@ impl WanLink {
             rng: Mutex::new(rng),
             is_faulty: AtomicBool::new(false),
             is_down: AtomicBool::new(false),
+            holds_writes: AtomicBool::new(false),
         })
     }
 
     /// Replaces the drawn faults with frequent writes that are slow, or arrive after their sender has given up.
     pub fn only_delay_writes(&self, fault: LinkFault) {
         *self.fault_of_writes.lock() = Some(fault);
+    }
+
+    /// While this is set, each new request that writes stays in flight for [`DELAY_MS_MAX`].
+    pub fn hold_writes(&self, holds: bool) {
+        self.holds_writes.store(holds, Ordering::Relaxed);
     }
 
     pub fn set_faulty(&self, is_faulty: bool) {
@@ -147,10 +154,12 @@ impl WanLink {
         }
         let (head, body) = request.into_parts();
         let request = Request::from_parts(head, self.carry_body(body, fault == Some(RequestTruncated)).await);
-        let (to, delay) = (
-            Arc::clone(&self.to),
-            self.draw_delay(matches!(fault, Some(RequestSlow | RequestLate))),
-        );
+        let delay = if self.holds_writes.load(Ordering::Relaxed) && !request.method().is_safe() {
+            Duration::from_millis(DELAY_MS_MAX)
+        } else {
+            self.draw_delay(matches!(fault, Some(RequestSlow | RequestLate)))
+        };
+        let to = Arc::clone(&self.to);
         let delivery = self.runtime.spawn(async move {
             sleep(delay).await;
             to.exchange(request).await

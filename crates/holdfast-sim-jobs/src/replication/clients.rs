@@ -119,7 +119,7 @@ impl ReplicatedPair {
             let mut next = self.draw_request_kind(&mut rng, index);
             while let Some((kind, version)) = next {
                 let request = self.begin_request(&mut rng, index, kind, version);
-                self.request(index, request).await;
+                self.request(self.origin.random_node(), index, request).await;
                 self.sim.sleep_ms(rng.spread(1, 600)).await;
                 // An undelete continues until all delete markers are gone. Lifting a legal hold often precedes a removal.
                 let marker = self.keys[index].lock().markers.last().copied();
@@ -139,7 +139,12 @@ impl ReplicatedPair {
 
     pub(super) async fn request_at_origin(&self, index: usize, kind: RequestKind, version: Option<VersionId>) {
         let request = self.begin_request(&mut self.sim.rng(), index, kind, version);
-        self.request(index, request).await;
+        self.request(self.origin.random_node(), index, request).await;
+    }
+
+    pub(super) async fn request_at_node(&self, node: usize, index: usize, kind: RequestKind) {
+        let request = self.begin_request(&mut self.sim.rng(), index, kind, None);
+        self.request(node, index, request).await;
     }
 
     /// Sends a request to the promoted replica, and returns whether it has succeeded.
@@ -225,7 +230,7 @@ impl ReplicatedPair {
         request
     }
 
-    async fn request(&self, index: usize, request: ClientRequest) {
+    async fn request(&self, node: usize, index: usize, request: ClientRequest) {
         let ClientRequest {
             kind,
             key,
@@ -233,7 +238,7 @@ impl ReplicatedPair {
             version,
             ..
         } = request;
-        let (node, etag) = (self.origin.random_node(), request.etag());
+        let etag = request.etag();
         let name = |id: Option<VersionId>| id.map(|id| own_name(id).to_string());
         let subject = name(version)
             .or_else(|| (kind == RequestKind::Put).then(|| etag.clone()))

@@ -2,7 +2,7 @@
 //!
 //! The queue, the job and the receiver are the product's code. Faults are injected into both ends and the link.
 //! Afterwards the operator waits for the queue to drain, orders a sync, and prunes. `oracle.rs` lists the checks.
-//! Some runs then continue with `failover.rs` or `long_pass.rs`.
+//! Some runs then continue with `rival_jobs.rs`, `failover.rs` or `long_pass.rs`.
 
 mod clients;
 mod contents;
@@ -13,6 +13,7 @@ mod operator;
 mod oracle;
 mod plan;
 mod replica_port;
+mod rival_jobs;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -60,7 +61,7 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::AbsentDeletionUnwritten, 1),
     (Planted::EntryDroppedUnread, 19),
     (Planted::SurplusDeleted, 23),
-    (Planted::OtherJobIgnored, 326),
+    (Planted::OtherJobIgnored, 6),
     (Planted::UnknownOutcomeNotQueued, 10),
     (Planted::OldDeletionsDequeued, 30),
 ];
@@ -94,6 +95,9 @@ pub async fn run(sim: Simulation) {
         pair.sim.sleep_ms(left_us.div_ceil(1_000)).await;
     }
     pair.check_convergence(&mut claims).await;
+    if pair.plan.focus == Some(ReplicationFocus::TwoJobs) {
+        pair.check_rival_jobs(&mut claims).await;
+    }
     let seed = pair.sim.options.seed;
     if let TargetStore::Replica(replica) = &pair.target
         && seed % 3 == 1

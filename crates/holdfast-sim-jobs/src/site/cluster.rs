@@ -47,6 +47,8 @@ pub(super) struct Cluster {
     pub(super) factors: FactorSet,
     pub(super) write_stalls: WriteStalls,
     pub(super) stalls_deletions: bool,
+    /// If set, this node runs every job, and the other nodes run none.
+    pub(super) node_of_jobs: Option<usize>,
     /// Where each backend receives datagrams. They bypass the simulated network.
     pub(super) inboxes: BTreeMap<NodeId, mpsc::UnboundedSender<(NodeId, Bytes)>>,
     /// The backends' requests with their times, once a workload has asked for them.
@@ -80,6 +82,7 @@ impl Cluster {
             key_in_gap: None,
             factors: plan.factors,
             stalls_deletions: false,
+            node_of_jobs: None,
             write_stalls: WriteStalls::default(),
             inboxes: BTreeMap::new(),
             requests: None,

@@ -200,22 +200,31 @@ impl Site {
         self.cluster.lock().stalls_deletions = true;
     }
 
+    /// Moves all jobs to this node until the next [`Self::heal`]. Only the backends' views of who is up are falsified,
+    /// so the jobs move at once, and requests still succeed.
+    pub fn run_jobs_on(&self, node: usize) {
+        self.sim.trace(format_args!("{} n{node} runs the jobs", self.name));
+        self.cluster.lock().node_of_jobs = Some(node);
+    }
+
+    /// Gives a node's clock an offset, which lasts until the site heals.
+    pub fn set_clock(&self, node: usize, offset_ms: i64) {
+        self.sim.trace(format_args!(
+            "the clock of {} n{node} is off by {offset_ms} ms",
+            self.name
+        ));
+        let machine = &mut self.cluster.lock().world.members[node];
+        (machine.clock.offset_ms, machine.struck_us) = (offset_ms, self.sim.now_us());
+    }
+
     /// Sets one random clock at a time wrong by weeks or years for a few seconds, until the site heals (rule J2).
     pub async fn jump_clocks(self) {
         let mut rng = self.sim.rng();
         while !self.is_healed() {
             let node = self.random_node();
-            let set = |offset_ms: i64| {
-                self.sim.trace(format_args!(
-                    "the clock of {} n{node} is off by {offset_ms} ms",
-                    self.name
-                ));
-                let machine = &mut self.cluster.lock().world.members[node];
-                (machine.clock.offset_ms, machine.struck_us) = (offset_ms, self.sim.now_us());
-            };
-            set((rng.between(14, 700) * REAL_DAY_MS) as i64 * rng.pick(&[-1, 1]));
+            self.set_clock(node, (rng.between(14, 700) * REAL_DAY_MS) as i64 * rng.pick(&[-1, 1]));
             self.sim.sleep_ms(rng.between(500, 6_000)).await;
-            set(0);
+            self.set_clock(node, 0);
             self.sim.sleep_ms(rng.below(3_000)).await;
         }
     }
@@ -250,7 +259,7 @@ impl Site {
         self.sim.trace(format_args!("the faults of {} end", self.name));
         {
             let mut cluster = self.cluster.lock();
-            (cluster.is_healed, cluster.stalls_deletions) = (true, false);
+            (cluster.is_healed, cluster.stalls_deletions, cluster.node_of_jobs) = (true, false, None);
             let (world, monitor) = cluster.world_now();
             world.heal(monitor);
         }

@@ -124,12 +124,15 @@ impl Server for SimulatedServer {
     }
 
     fn view(&self) -> ClusterView {
-        let (id, now) = {
-            let cluster = self.core.cluster.lock();
-            (cluster.world.ids[self.core.node], cluster.clock(self.core.node))
+        let (id, now, runs_jobs) = {
+            let (cluster, node) = (self.core.cluster.lock(), self.core.node);
+            let runs_jobs = cluster.node_of_jobs.map(|chosen| chosen == node);
+            (cluster.world.ids[node], cluster.clock(node), runs_jobs)
         };
         self.core.with_core(|core| {
             let hints = core.hints();
+            // A node runs every job if it sees only itself as up, and none if it sees no member as up.
+            let is_up = |node| runs_jobs.map_or_else(|| core.is_up(node), |runs| runs && node == id);
             let members = core.members(now).into_iter().map(|seen| MemberStatus {
                 is_witness: core.layout().is_witness(seen.node),
                 state: seen.state,
@@ -140,7 +143,7 @@ impl Server for SimulatedServer {
                     .find(|owed| owed.home == seen.node)
                     .map_or(0, |owed| owed.count),
                 facts: seen.facts,
-                ..MemberStatus::at(seen.node, String::new(), core.is_up(seen.node))
+                ..MemberStatus::at(seen.node, String::new(), is_up(seen.node))
             });
             let partitions = core.layout().partition_count() as u32;
             ClusterView {
