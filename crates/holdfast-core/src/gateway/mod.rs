@@ -23,7 +23,7 @@ use alloc::vec::Vec;
 
 use crate::chord::lookup::LookupResult;
 use crate::chord::{ChordPeer, Lookup};
-use crate::coordinators::forward::attempt::ForwardAttempt;
+use crate::coordinators::forward::attempt::{ForwardAttempt, is_shared_gap};
 use crate::gateway::known_nodes::KnownNodes;
 use crate::gateway::request::{
     NextStep, PendingRequest, RequestStage, RequestSubject, answer_wait_ms, failure, forward_candidates, homes_in_turn,
@@ -389,8 +389,11 @@ impl GatewayDispatch<'_> {
             NextStep::TryOthers(_) if attempt.current().is_some_and(|node| node != from) => self.store(op, pending),
             NextStep::TryOthers(answer) => {
                 attempt.refused();
-                let known_nodes = &self.gateway.known_nodes;
-                if attempt.has_untried() && attempt.candidates().any(|node| known_nodes.is_up(node)) {
+                let is_up = |node| self.gateway.known_nodes.is_up(node);
+                let is_final = matches!((&pending.subject, &answer),
+                    (RequestSubject::Request(request), Answer::WriteFailed(error))
+                        if is_shared_gap(&request.what, &error.fault, is_up));
+                if !is_final && attempt.has_untried() && attempt.candidates().any(is_up) {
                     return self.forward(op, pending);
                 }
                 if let Some(pending) = self.reroute(pending, self.gateway.routes.has_layout_changed()) {

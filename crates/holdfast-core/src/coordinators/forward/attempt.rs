@@ -9,6 +9,7 @@ use alloc::collections::VecDeque;
 
 use crate::types::ids::{NodeId, Tick};
 use crate::types::time::Now;
+use crate::wire::request::{Request, WriteFault};
 
 /// A home that has not requested a go-ahead within this many milliseconds is skipped. It has not begun the write, so
 /// trying another home adds no second coordinator. The timeout doubles with each lap through all homes.
@@ -21,6 +22,14 @@ pub(crate) const NEXT_HOME_MS: u64 = 2_000;
 /// A home that keeps renewing its go-ahead is abandoned after this many microseconds, because another home may reach
 /// nodes that the current one cannot.
 const RENEWED_WAIT_US_MAX: u64 = 6_000_000;
+
+/// Whether a round has refused a write because its whole read has missed members that the forwarding node cannot reach
+/// either (rule V8). Each further coordinator would repeat that read and two rounds, which can outlast the deadline.
+pub(crate) fn is_shared_gap(request: &Request, fault: &WriteFault, is_up: impl Fn(NodeId) -> bool) -> bool {
+    matches!(request, Request::Put(put) if put.needs_round())
+        && matches!(fault, WriteFault::Unavailable { needed: 1, reached: 0, down }
+            if !down.is_empty() && !down.iter().copied().any(is_up))
+}
 
 /// Tracks which home currently has a forwarded write, and which homes remain to be tried.
 #[derive(Debug)]

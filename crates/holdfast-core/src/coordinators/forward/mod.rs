@@ -9,7 +9,7 @@ pub(crate) mod dedup;
 
 use alloc::collections::VecDeque;
 
-use crate::coordinators::forward::attempt::ForwardAttempt;
+use crate::coordinators::forward::attempt::{ForwardAttempt, is_shared_gap};
 use crate::coordinators::put::IncomingPut;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::layout::LayoutStamp;
@@ -239,11 +239,14 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         if !matches!(fault, WriteFault::NoSuchUpload | WriteFault::SettingsChanged) && self.begins_again(step) {
             return Progress::Done;
         }
+        // The refusing home has changed nothing, but an earlier home that never answered may have.
+        let may_have_begun = self.attempt.asked() > self.refusals;
+        if is_shared_gap(&self.request.what, &fault, |node| step.is_up(node)) {
+            return self.fail(step, may_have_begun, fault);
+        }
         if self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {
             return self.try_next(step);
         }
-        // The refusing home has changed nothing, but an earlier home that never answered may have.
-        let may_have_begun = self.attempt.asked() > self.refusals;
         if self.may_stand_in && fault.may_be_cured() {
             return self.stand_in(step, may_have_begun);
         }

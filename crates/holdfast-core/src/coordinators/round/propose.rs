@@ -349,10 +349,18 @@ impl ProposeOp {
             if let Some(read) = write.as_ref().and_then(|write| write.whole_read.as_ref()) {
                 self.content_ms = self.content_ms.min(read.begun_ms);
             }
-            self.decisions.push(write.as_mut().map(|write| {
+            let decision = write.as_ref().map(|write| draft.decide(step, write));
+            // A gap in a whole read is no decision. It leaves no receipt, so an earlier attempt may still succeed.
+            if let Some(Err(fault @ WriteFault::Unavailable { .. })) = &decision
+                && let Some(write) = write.take()
+            {
+                step.coordinators.rounds.waiting -= 1;
+                write.fail(step, fault.clone());
+            }
+            if let Some(write) = write {
                 write.is_proposed = true;
-                draft.decide(step, write)
-            }));
+            }
+            self.decisions.push(decision);
         }
         self.question = draft.missing_versions();
         if self.question.is_some() {

@@ -317,6 +317,39 @@ fn a_round_that_the_first_homes_refuse_fails_at_once_with_their_reason() {
     assert!(cluster.passed_ms() < begun_ms + 1_000);
 }
 
+/// Each home and then the forwarding node repeated the whole read and its two rounds. Between distant sites that outlasted
+/// the deadline, and the client was told that the outcome was unknown.
+#[test]
+fn a_whole_read_is_not_repeated_for_members_that_the_forwarding_node_misses_too() {
+    let (mut cluster, [_, _, c, other]) = with_null_version();
+    let cluster = &mut cluster;
+    cluster.add_spare();
+    cluster.isolate(c);
+    cluster.isolate(other);
+    (cluster.latency_us, cluster.deadline_ms) = (|_, _| 120_000, 2_500);
+    assert_lock_unavailable(cluster, 2, 4);
+}
+
+/// The second coordinator had a gap, and said that nothing had changed. The first one then locked the version.
+#[test]
+fn a_gap_does_not_hide_an_earlier_attempt() {
+    let (mut cluster, [a, b, c, other]) = with_null_version();
+    let (cluster, null) = (&mut cluster, VersionId::NULL);
+    cluster.delay(move |from, _, message| from == a && matches!(message, Message::Round { .. }));
+    cluster.begin(2, b, Request::Put(sloppy(retention(null, DAY_MS))));
+    cluster.part(b, a);
+    cluster.part(b, other);
+    let answer = cluster.answer();
+    cluster.end_delays();
+    cluster.pass_ms(2_000);
+    assert_eq!(refusal(cluster, 3, c, removal_by_round(null)), LOCKED);
+    let Answer::WriteFailed(error) = answer else {
+        panic!("{answer:?}")
+    };
+    assert!(matches!(error.fault, WriteFault::Unavailable { .. }), "{error:?}");
+    assert_eq!(error.state, StateChange::Unknown);
+}
+
 /// Any hint for the partition failed these requests, and the hints for a dead disk stay until it is replaced.
 #[test]
 fn a_round_decides_about_versions_that_its_homes_lack() {
