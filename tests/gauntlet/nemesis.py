@@ -60,26 +60,49 @@ class Nemesis:
         self.slots = range(replica.servers[0].slot if replica else len(cluster.servers))
 
     def upgrade(self, binary):
-        """Follows docs/operate/upgrade.md, except that one machine is killed, and one is cut off while the releases are mixed."""
+        """Upgrades one machine after the other, and plays faults while the releases are mixed.
+
+        Unlike in docs/operate/upgrade.md, each machine changes its program while it has hints and strays, and the first one is killed.
+        """
         servers = self.random.sample(self.cluster.servers, len(self.cluster.servers))
-        for server in servers:
-            self.tally.fault("upgrade", server.host)
-            server.power_off() if server is servers[0] else server.stop()
-            server.binary = binary
-            self.cluster.store.early_ticks_until = time.monotonic() + 20
-            self.cluster.store.is_upgraded = server is servers[-1]
-            server.power_on()
-            self.cluster.settle()
-            if server is servers[0]:
-                with self.outage("cut_node", self.random.choice(servers)):
+        for server, following in zip(servers, [*servers[1:], servers[0]], strict=True):
+            with self.outage_with_debts(following, holder=server):
+                self.tally.fault("upgrade", server.host)
+                server.power_off() if server is servers[0] else server.stop()
+                server.binary = binary
+                self.cluster.store.early_ticks_until = time.monotonic() + 20
+                self.cluster.store.is_upgraded = server is servers[-1]
+                server.power_on()
+            if server is not servers[-1]:
+                # Here the last release delivers to the new one. Above it is the other way round.
+                with self.outage_with_debts(server, holder=following):
                     time.sleep(self.random.uniform(*OUTAGE_S))
-                self.cluster.settle()
+                self.play_mixed_round()
+
+    @contextmanager
+    def outage_with_debts(self, server, holder):
+        """Impairs a machine, and enters once the holder has hints and strays. It leaves when the status is green again."""
+        with self.outage(self.random.choice(NODE_OUTAGES), server):
+            wait_for(f"hints and strays for {server.host}", lambda: [kind for kind, count in self.debts(holder).items() if not count])
+            self.tally.say(f"outstanding: {self.debts(holder)}")
+            yield
+        self.cluster.settle()
+
+    def debts(self, holder):
+        return holder.owed()
+
+    def play_mixed_round(self):
+        """Its change keeps the set of machines, because each of them is still to be upgraded or impaired."""
+        self.play_change(self.random.choice([kind for kind in CHANGES if kind not in ("add_node", "drain_node") and self.targets(kind)]))
 
     def play_round(self):
         self.changes = self.changes or self.random.sample(CHANGES, len(CHANGES))
         change = next((kind for kind in self.changes if self.targets(kind)), "add_disk")
-        target = self.random.choice(self.targets(change))
         self.changes = [kind for kind in self.changes if kind != change]
+        self.play_change(change)
+
+    def play_change(self, change):
+        target = self.random.choice(self.targets(change))
         with getattr(self, change)(target):
             self.tally.fault(change, self.cluster.servers[-1].host if change == "add_node" else getattr(target, "host", target))
             with ExitStack() as outages:

@@ -95,6 +95,14 @@ class Server(Machine):
             return exchange(f"{self.address}:{self.port + 1}", "GET", "/health/ready", b"", {}, timeout_s=1)[0] == 200
         return False
 
+    def owed(self):
+        """Counts the hints and the strays that the members of this machine have yet to deliver."""
+        metrics = self.metrics().items()
+        return {
+            kind: round(sum(count for series, count in metrics if series.partition("{")[0] == name))
+            for kind, name in (("hints", "holdfast_hints_owed"), ("strays", "holdfast_strays"))
+        }
+
     def panics(self):
         return re.findall(r".*panicked.*\n?.*", self.log.read_text(errors="replace"))
 
@@ -204,10 +212,7 @@ class Deployment:
                 up = [member["name"] for member in server.status()["members"] if member["up"] and member["state"] == "up"]
                 if len(up) != self.disk_count():
                     found.append(f"{server.host} sees only {up} up")
-                if owed := sum(count for series, count in server.metrics().items() if series.startswith("holdfast_hints_owed{")):
-                    found.append(f"{server.host} owes {owed:.0f} hints")
-                if strays := sum(count for series, count in server.metrics().items() if series.partition("{")[0] == "holdfast_strays"):
-                    found.append(f"{server.host} has yet to pass on {strays:.0f} chunks")
+                found += [f"{server.host} owes {count} {kind}" for kind, count in server.owed().items() if count]
             return found
 
         wait_for("all members to be up, and all hints and strays to be delivered", obstacles, timeout_s=timeout_s, poll_s=0.3)

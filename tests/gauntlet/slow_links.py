@@ -112,6 +112,11 @@ class SiteNemesis(Nemesis):
         self.tally.say("writes wait for a second zone")
         self.cluster.settle()
 
+    def debts(self, holder: Server) -> dict[str, int]:
+        """Stand-ins are chosen in their home's zone first (rule Z2), so the debts of all machines count."""
+        owed = [server.owed() for server in self.cluster.servers if not server.is_away]
+        return {kind: sum(one[kind] for one in owed) for kind in holder.owed()}
+
     def targets(self, change: str) -> list[Any]:
         found: list[Any] = super().targets(change)
         if change == "drain_node":
