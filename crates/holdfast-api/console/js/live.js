@@ -176,7 +176,7 @@ export function stateOf(one) {
 export function plainStateOf(one) {
   if (one.role === "gone") return ["away", "gone"];
   if (one.maintenance) return ["away", one.up ? "up, in maintenance" : "in maintenance"];
-  if (one.up && one.facts?.soundness === "filling") return ["watch", one.refill ? `refilling, ${one.refill.percent} %` : "refilling"];
+  if (one.up && one.facts?.soundness === "filling") return ["watch", one.refill?.percent < 99 ? `refilling, ${one.refill.percent} %` : "refilling"];
   if (one.up && one.disk_full) return ["watch", "disk full"];
   if (one.up && one.state === "suspect") return ["watch", "does not answer"];
   if (one.up) return ["good", /spare|leaving/.test(one.role) ? one.role : "up"];

@@ -16,6 +16,10 @@ use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::layout_change::shares::StorageForm;
 use crate::wording::{join_names, progress_text};
 
+/// The highest figure of a refill. It does not tell how much is left, so texts for people omit it. The JSON and the
+/// metric keep it, because programs take a missing figure for the end of the refill.
+const PERCENT_MAX: u64 = 99;
+
 impl ClusterHealth<'_> {
     pub(super) fn refill_finding(&self, member: &MemberStatus) -> Option<HealthFinding> {
         self.is_refilling(member).then(|| {
@@ -67,9 +71,7 @@ impl ClusterHealth<'_> {
     /// only segment files (rule R2).
     pub(super) fn chunk_refill_finding(&self, member: &MemberStatus) -> HealthFinding {
         let (name, noun) = (&member.name, self.members_noun());
-        // The estimate cannot tell how much is left of the last percent, or of a few lost segment files.
-        let progress = self.progress_by_size(member).filter(|progress| progress.percent < 99);
-        let progress = how_far(progress);
+        let progress = how_far(self.progress_by_size(member));
         let mut finding = FindingKind::Refilling.says(format!(
             "{name} rebuilds its large objects from the other {noun}{progress}."
         ));
@@ -176,15 +178,18 @@ impl ClusterHealth<'_> {
 
 /// The progress of a refill that has `done` of `total` records or bytes. `None` if there are none.
 fn progress(done: u64, total: u64, per_s: u64) -> Option<RefillProgress> {
-    let percent = (u128::from(done) * 100).checked_div(total.into())?.min(99) as u64;
+    let percent = (u128::from(done) * 100)
+        .checked_div(total.into())?
+        .min(PERCENT_MAX.into()) as u64;
     let left_s = total.saturating_sub(done).checked_div(per_s);
     Some(RefillProgress {
         percent,
-        left_s: left_s.filter(|_| (1..99).contains(&percent)),
+        left_s: left_s.filter(|_| (1..PERCENT_MAX).contains(&percent)),
     })
 }
 
 fn how_far(progress: Option<RefillProgress>) -> String {
+    let progress = progress.filter(|progress| progress.percent < PERCENT_MAX);
     progress.map_or_else(String::new, |progress| {
         format!(": {}", progress_text(progress.percent, progress.left_s))
     })

@@ -549,7 +549,7 @@ fn a_refill_has_progress_and_time_left() {
     story.mentions(Warning, Degraded, ": 40 % done, about 10 min left.");
     story.mentions(Warning, Degraded, "Some objects have 2 copies instead of 3.");
     story.report(1).stored_bytes = Some(12_000);
-    story.mentions(Warning, Degraded, ": 99 % done. It serves no reads");
+    story.mentions(Warning, Degraded, "from the other nodes. It serves no reads");
 }
 
 /// In a cluster of three no hints count what a node has missed, so its return alone must not clear the

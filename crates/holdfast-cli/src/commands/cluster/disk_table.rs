@@ -13,6 +13,9 @@ use holdfast_terminal::wording::amount;
 /// The disk table lists every disk if the cluster has at most this many.
 const LISTED_ALL_MAX: usize = 16;
 
+/// A refill can report this figure for minutes, for example during its final check, so the table omits it.
+const REFILL_PERCENT_MAX: u64 = 99;
+
 /// A row of the disk table: a member, an idle directory, or both.
 struct DiskRow<'a> {
     member: Option<&'a MemberJson>,
@@ -135,7 +138,13 @@ pub(super) fn member_state(cluster: &RestAnswer<ClusterJson>, member: &MemberJso
             .map(str::to_owned),
         member.maintenance.then(|| "maintenance".to_owned()),
         member.disk_full.then(|| "disk full".to_owned()),
-        member.refill.map(|refill| format!("refilling {} %", refill.percent)),
+        member.refill.map(|refill| {
+            if refill.percent < REFILL_PERCENT_MAX {
+                format!("refilling {} %", refill.percent)
+            } else {
+                "refilling".to_owned()
+            }
+        }),
     ];
     notes.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
@@ -187,6 +196,15 @@ mod tests {
             );
             assert_eq!(lines[1..3], ["a 1 disk - up -", "a - a up -"]);
             assert_eq!(lines[3..], *rows);
+        }
+    }
+
+    #[test]
+    fn a_refill_shows_no_figure_at_its_cap() {
+        for (percent, state) in [(98, "up, refilling 98 %"), (99, "up, refilling")] {
+            let members = json!([{ "id": "1", "up": true, "state": "up", "refill": { "percent": percent } }]);
+            let cluster = RestAnswer::<ClusterJson>::from_json(json!({ "members": members })).expect("readable");
+            assert_eq!(member_state(&cluster, &cluster.members[0]), state);
         }
     }
 

@@ -52,7 +52,7 @@ fn a_refill_follows_the_records() {
     story.mentions(Warning, Degraded, ": 25 % done, about 30 s left.");
     // A member of release 0.5.0 may be the first source of further records.
     story.report(3).records = None;
-    story.mentions(Warning, Degraded, ": 99 % done.");
+    story.mentions(Warning, Degraded, "from the other nodes. It serves no reads");
 }
 
 /// The figure stood at 99 % for minutes, and did not name the member that the refill was waiting for.
@@ -71,6 +71,9 @@ fn a_refill_that_has_its_records_says_what_is_left() {
         let refill = findings.iter().find(|one| one.kind == FindingKind::Refilling).unwrap();
         let check = format!("It now checks that no record is missing{wait} It serves no reads until that is done.");
         assert!(refill.text.ends_with(&check), "{}", refill.text);
+        // Programs take a missing figure for the end of the refill.
+        let figure = story.judge().members[&NodeId(1)].refill;
+        assert_eq!(figure.map(|figure| figure.percent), Some(99));
     }
 }
 
