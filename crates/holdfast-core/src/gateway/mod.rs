@@ -23,7 +23,7 @@ use alloc::vec::Vec;
 
 use crate::chord::lookup::LookupResult;
 use crate::chord::{ChordPeer, Lookup};
-use crate::coordinators::forward::attempt::{ForwardAttempt, is_shared_gap};
+use crate::coordinators::forward::attempt::ForwardAttempt;
 use crate::gateway::known_nodes::KnownNodes;
 use crate::gateway::request::{
     NextStep, PendingRequest, RequestStage, RequestSubject, answer_wait_ms, failure, forward_candidates, homes_in_turn,
@@ -392,7 +392,7 @@ impl GatewayDispatch<'_> {
                 let is_up = |node| self.gateway.known_nodes.is_up(node);
                 let is_final = matches!((&pending.subject, &answer),
                     (RequestSubject::Request(request), Answer::WriteFailed(error))
-                        if is_shared_gap(&request.what, &error.fault, is_up));
+                        if attempt.is_final_refusal(self.now, &request.what, &error.fault, is_up));
                 if !is_final && attempt.has_untried() && attempt.candidates().any(is_up) {
                     return self.forward(op, pending);
                 }

@@ -246,7 +246,8 @@ impl PieceHandover {
                 is_due |= offer.recheck_if_named();
             }
             if is_due {
-                self.stage = Stage::Make;
+                // A home that abstains has refused to explain, but can still make its piece.
+                (self.stage, self.silent) = (Stage::Make, BTreeSet::new());
                 return self.advance(step);
             }
             self.explain_shortages(step);

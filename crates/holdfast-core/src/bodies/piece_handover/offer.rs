@@ -142,7 +142,9 @@ impl Offer {
         let is_due = self.shortage == Some(Shortage::Named) && !self.is_out_of_reach && !self.is_rechecked;
         if is_due {
             (self.shortage, self.is_rechecked) = (None, true);
-            let short = self.homes.iter_mut().filter(|home| home.state == HomeState::Short);
+            // The answers of the homes that were still making their pieces have been dropped meanwhile.
+            let is_open = |home: &&mut Home| matches!(home.state, HomeState::Short | HomeState::Making(_));
+            let short = self.homes.iter_mut().filter(is_open);
             short.for_each(|home| home.state = HomeState::Lacks);
         }
         is_due

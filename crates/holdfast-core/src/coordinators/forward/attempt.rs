@@ -23,14 +23,6 @@ pub(crate) const NEXT_HOME_MS: u64 = 2_000;
 /// nodes that the current one cannot.
 const RENEWED_WAIT_US_MAX: u64 = 6_000_000;
 
-/// Whether a round has refused a write because its whole read has missed members that the forwarding node cannot reach
-/// either (rule V8). Each further coordinator would repeat that read and two rounds, which can outlast the deadline.
-pub(crate) fn is_shared_gap(request: &Request, fault: &WriteFault, is_up: impl Fn(NodeId) -> bool) -> bool {
-    matches!(request, Request::Put(put) if put.needs_round())
-        && matches!(fault, WriteFault::Unavailable { needed: 1, reached: 0, down }
-            if !down.is_empty() && !down.iter().copied().any(is_up))
-}
-
 /// Tracks which home currently has a forwarded write, and which homes remain to be tried.
 #[derive(Debug)]
 pub(crate) struct ForwardAttempt {
@@ -148,6 +140,24 @@ impl ForwardAttempt {
     /// Records that the current home refused the write and stored nothing, so the next home has nothing to supersede.
     pub(crate) fn refused(&mut self) {
         (self.granted_up_to, self.was_refused) = (self.granted_before, true);
+    }
+
+    /// Whether the current home's refusal of a round is final (rule V8). Another coordinator may reach the members that
+    /// were missing. But if the forwarding node misses them too, and an attempt would likely outlast the deadline, the
+    /// client is better served by the reason than by a timeout.
+    pub(crate) fn is_final_refusal(
+        &self,
+        now: Now,
+        request: &Request,
+        fault: &WriteFault,
+        is_up: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        // An attempt that succeeds takes about twice as long as one that is refused, because it also accepts and commits.
+        let end_us = now.mono_us + 2 * now.mono_us.saturating_sub(self.asked_us);
+        end_us > self.deadline_us
+            && matches!(request, Request::Put(put) if put.needs_round())
+            && matches!(fault, WriteFault::Unavailable { down, .. }
+                if !down.is_empty() && !down.iter().copied().any(is_up))
     }
 
     pub(crate) const fn was_refused(&self) -> bool {

@@ -9,7 +9,7 @@ pub(crate) mod dedup;
 
 use alloc::collections::VecDeque;
 
-use crate::coordinators::forward::attempt::{ForwardAttempt, is_shared_gap};
+use crate::coordinators::forward::attempt::ForwardAttempt;
 use crate::coordinators::put::IncomingPut;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::layout::LayoutStamp;
@@ -241,7 +241,7 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         }
         // The refusing home has changed nothing, but an earlier home that never answered may have.
         let may_have_begun = self.attempt.asked() > self.refusals;
-        if is_shared_gap(&self.request.what, &fault, |node| step.is_up(node)) {
+        if (self.attempt).is_final_refusal(step.now(), &self.request.what, &fault, |node| step.is_up(node)) {
             return self.fail(step, may_have_begun, fault);
         }
         if self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {

@@ -330,6 +330,20 @@ fn a_whole_read_is_not_repeated_for_members_that_the_forwarding_node_misses_too(
     assert_lock_unavailable(cluster, 2, 4);
 }
 
+/// One link between sites is cut. The forwarding node and the first home miss the same members, which the last home reaches.
+#[test]
+fn a_gap_is_left_to_another_coordinator_while_there_is_time() {
+    let (mut cluster, [a, b, c, other]) = with_null_version();
+    let (cluster, null, spare) = (&mut cluster, VersionId::NULL, 4);
+    cluster.add_spare();
+    for near in [a, spare] {
+        cluster.part(near, b);
+        cluster.part(near, other);
+    }
+    assert_eq!(refusal(cluster, 2, spare, sloppy(retention(null, DAY_MS))), None);
+    assert_eq!(refusal(cluster, 3, c, removal_by_round(null)), LOCKED);
+}
+
 /// The second coordinator had a gap, and said that nothing had changed. The first one then locked the version.
 #[test]
 fn a_gap_does_not_hide_an_earlier_attempt() {
