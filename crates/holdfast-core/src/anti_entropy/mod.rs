@@ -1,12 +1,15 @@
 //! Anti-entropy: finds and repairs what differs between the homes of a key (rules A1, A2, H3;
 //! Dynamo §4.6, §4.7).
 //!
-//! [`read_repair`] makes all copies of a key equal, and by a [`pull`] one home fetches many records.
-//! [`hinted_handoff`] delivers what a home missed while it was away. [`damage`] finds and repairs what this disk cannot read. [`comparisons`] find what differs between two nodes,
-//! and [`on_demand`] runs all of that for an operator.
+//! [`known_damage`] lists what this disk cannot read. [`read_repair`] makes all copies of a key equal, and by a [`pull`]
+//! one home fetches many records. [`hinted_handoff`] delivers what a home has missed. [`damage`] scrubs and repairs the
+//! disk. [`comparisons`] find what differs between two nodes, and [`on_demand`] runs all of that for an operator.
 //!
-//! Each part owns its fields of [`AntiEntropy`], and this file passes the node's events on to the parts. One flow runs
-//! against the layers: while a repair on demand is running, the parts below it report to its [`RepairProgress`].
+//! Only a part writes its own fields of [`AntiEntropy`], and this file passes the node's events on to the parts. One flow
+//! runs against the layers: the parts ask [`RepairProgress`] what a repair on demand awaits, and report to it.
+
+// Layer: what is known to be damaged on this disk.
+pub(crate) mod known_damage;
 
 // Layer: bringing records to a home.
 pub(crate) mod pull;
@@ -15,7 +18,7 @@ pub(crate) mod read_repair;
 // Layer: hints.
 mod hinted_handoff;
 
-// Layer: damage on this disk.
+// Layer: finding and repairing damage on this disk.
 pub(crate) mod damage;
 
 // Layer: comparisons with the other members.
@@ -34,19 +37,18 @@ use crate::replica::fingerprints::FingerprintIndex;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
-use crate::types::repair::RepairReport;
 use crate::types::scrub::{DiskHealth, RegisterDamage};
 use crate::types::storage::Storage;
 use crate::wire::operation::{Layer, Operation};
 use comparisons::Comparisons;
 use damage::chunk_repair::{ChunkRepairOp, ChunkRepairs};
-use damage::known::KnownDamage;
 use damage::lasting::LastingDamage;
 use damage::scrub::{ScrubOp, Scrubs};
-use damage::unreadable_rows::UnreadableRows;
 use hinted_handoff::Handoffs;
+use known_damage::KnownDamage;
+use known_damage::unreadable_rows::UnreadableRows;
 use on_demand::progress::RepairProgress;
-use read_repair::KeyRepairs;
+use read_repair::{KeyRepairs, ReadRepairOp};
 
 pub(crate) struct AntiEntropyLayer;
 
@@ -83,11 +85,6 @@ impl AntiEntropy {
         }
     }
 
-    /// Progress of the repair that an operator asked for, or the result of the last one.
-    pub(crate) const fn repair_report(&self) -> &RepairReport {
-        &self.repair.report
-    }
-
     /// Reports the damage and the differences that were found on this node's disk, and how much was repaired.
     pub(crate) fn disk_health(
         &self,
@@ -100,9 +97,9 @@ impl AntiEntropy {
             differences: self.comparisons.differences,
             fingerprints_wrong: self.scrubs.fingerprints_wrong,
             scrub: self.scrubs.report,
-            records_repaired: self.key_repairs.repaired_count,
+            records_repaired: self.key_repairs.repaired_count(),
             chunks_repaired: self.chunk_repairs.repaired_count,
-            copies_lost: self.key_repairs.copies_lost,
+            copies_lost: self.key_repairs.copies_lost(),
             registers,
             has_unreadable_chunks: self.damage.has_unreadable_chunks(layout),
             damage: self.damage.summary(fingerprints.damaged_ranges_count()),
@@ -162,6 +159,17 @@ impl<'a> AntiEntropyStep<'a> {
             self.retry_repairs();
             self.chunks_mut().pieces_mut().strays.wake_all();
             self.begin_handoffs(&[node]);
+        }
+    }
+
+    /// Retries the repairs that were skipped or have failed. Otherwise their damage would count until the next read.
+    fn retry_repairs(&mut self) {
+        self.assign_unreadable_rows();
+        self.repair_hints();
+        ChunkRepairOp::retry_damaged(self);
+        let room = self.anti_entropy.key_repairs.room();
+        for place in self.anti_entropy.damage.next_keys_to_retry(room) {
+            ReadRepairOp::spawn(self, &place);
         }
     }
 

@@ -74,13 +74,26 @@ pub(super) struct KeyRepairs {
     /// The members whose running comparison has found a key that was not repaired.
     failed_for: BTreeSet<NodeId>,
     /// The number of keys whose copies were made equal, or whose damaged copy on this disk was replaced.
-    pub(super) repaired_count: u64,
+    repaired_count: u64,
     /// The number of keys whose damaged copy on this disk was replaced while other homes' copies were damaged, too. A
     /// write that only the damaged copies held is lost.
-    pub(super) copies_lost: u64,
+    copies_lost: u64,
 }
 
 impl KeyRepairs {
+    pub(super) const fn repaired_count(&self) -> u64 {
+        self.repaired_count
+    }
+
+    pub(super) const fn copies_lost(&self) -> u64 {
+        self.copies_lost
+    }
+
+    /// Counts a row that was repaired without a read repair.
+    pub(super) const fn note_repaired(&mut self) {
+        self.repaired_count += 1;
+    }
+
     /// How many more repairs background work may begin.
     pub(super) fn room(&self) -> usize {
         REPAIRS_MAX.saturating_sub(self.running.len())
@@ -398,9 +411,7 @@ impl AntiEntropyStep<'_> {
     /// Begins a read repair of a key, and makes a running repair on demand wait for it.
     pub(crate) fn repair_tracked(&mut self, place: &Place) {
         if !ReadRepairOp::spawn(self, place) && !self.is_being_repaired(place) {
-            self.anti_entropy
-                .repair
-                .key_repair_ended(place, KeyRepairOutcome::Failed, true);
+            (self.anti_entropy.repair).key_repair_ended(place, KeyRepairOutcome::Failed, true);
         } else if self.anti_entropy.repair.is_running() {
             self.anti_entropy.key_repairs.track(place, RepairWaiter::RepairOnDemand);
         }

@@ -22,7 +22,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::anti_entropy::damage::unreadable_rows::UnreadableRows;
+use crate::anti_entropy::known_damage::unreadable_rows::UnreadableRows;
 use crate::anti_entropy::on_demand::RepairAllOp;
 use crate::anti_entropy::{AntiEntropy, AntiEntropyStep};
 use crate::bodies::serve::track_piece_refill;

@@ -4,7 +4,7 @@
 use super::Node;
 use super::operations::Operations;
 use crate::anti_entropy::AntiEntropy;
-use crate::anti_entropy::damage::unreadable_rows::UnreadableRows;
+use crate::anti_entropy::known_damage::unreadable_rows::UnreadableRows;
 use crate::config::NodeConfig;
 use crate::coordinators::Coordinators;
 use crate::gc::GarbageCollection;

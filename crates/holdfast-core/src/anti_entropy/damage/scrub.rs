@@ -22,7 +22,7 @@ use bytes::Bytes;
 
 use crate::anti_entropy::damage::chunk_repair::{ChunkRepairOp, may_have_other_home};
 use crate::anti_entropy::damage::scrub_memory::ScrubMemory;
-use crate::anti_entropy::damage::unreadable_rows::counts_as_damage;
+use crate::anti_entropy::known_damage::unreadable_rows::counts_as_damage;
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::fingerprints::{COMPARED_SPACES, end_of_scan, load_whole};
@@ -36,7 +36,6 @@ use crate::types::erasure::{Piece, PieceRange, WHOLE_CHUNK};
 use crate::types::fingerprint::{KeyRange, SEGMENT_ROWS};
 use crate::types::ids::{NodeId, Tick};
 use crate::types::place::Place;
-use crate::types::repair::RepairStage;
 use crate::types::scrub::ScrubReport;
 use crate::types::storage::{Batch, ChunkHeader, ReadError, ScrubFindings, ScrubPosition, ScrubRequest, Space};
 use crate::wire::load::{KeyRows, Load};
@@ -234,8 +233,7 @@ impl ScrubOp {
         let Some(space) = COMPARED_SPACES.get(at).copied() else {
             self.stage = Stage::chunks(step, Some(ScrubPosition::default()), true);
             if self.is_on_demand {
-                step.anti_entropy.repair.report.records.finish();
-                step.anti_entropy.repair.report.stage = RepairStage::Chunks;
+                step.anti_entropy.repair.note_all_rows_scrubbed();
             }
             return Progress::Until(step.now().after_ms(PAUSE_MS));
         };
@@ -254,7 +252,7 @@ impl ScrubOp {
         };
         if self.is_on_demand {
             let rows = step.fingerprints().row_count_at(space, &segment.from);
-            step.anti_entropy.repair.report.records.advance(rows);
+            step.anti_entropy.repair.note_rows_scrubbed(rows);
         }
         match step.fingerprints_mut().read_again(space, &segment) {
             Some(true) => {}
@@ -296,7 +294,7 @@ impl ScrubOp {
     fn count_damaged(&self, step: &mut AntiEntropyStep<'_>, count: u64) {
         step.anti_entropy.scrubs.report.damaged += count;
         if self.is_on_demand {
-            step.anti_entropy.repair.report.damaged += count;
+            step.anti_entropy.repair.count_damaged(count);
         }
     }
 
@@ -501,12 +499,7 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
         step.anti_entropy.scrubs.report.chunks += found.pieces;
         step.anti_entropy.scrubs.report.bytes += found.piece_bytes;
         if self.is_on_demand {
-            let repair = &mut step.anti_entropy.repair;
-            repair.report.chunks.advance(found.pieces);
-            repair.report.bytes.advance(found.piece_bytes);
-            // Other homes find the chunks of an unreadable range missing in a comparison, and send them.
-            repair.report.damaged += found.unreadable_ranges;
-            (0..found.unreadable_ranges).for_each(|_| repair.count_unrepaired(None));
+            step.anti_entropy.repair.note_chunks_scrubbed(&found);
         }
         self.suspects = found.suspects;
         self.suspects.reverse();

@@ -67,7 +67,7 @@ impl UploadRepairOp {
             return Progress::Until(self.deadline_us);
         }
         if !step.is_outlived(self.content_ms) && step.rows_mut().repair_multipart_row(&self.row).is_ok() {
-            step.anti_entropy.key_repairs.repaired_count += 1;
+            step.anti_entropy.key_repairs.note_repaired();
         }
         self.finish(step)
     }

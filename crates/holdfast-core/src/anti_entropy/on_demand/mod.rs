@@ -21,14 +21,14 @@ use crate::anti_entropy::comparisons::compare::STAGES;
 use crate::anti_entropy::damage::chunk_repair::ChunkRepairOp;
 use crate::anti_entropy::damage::scrub::check_bodies;
 use crate::anti_entropy::read_repair::RepairWaiter;
-use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
+use crate::anti_entropy::{AntiEntropy, AntiEntropyLayer, AntiEntropyStep};
 use crate::replica::fingerprints::COMPARED_SPACES;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::event::ClusterEvent;
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{ChunkId, NodeId, Partition};
-use crate::types::repair::{Portion, RepairOfMemberState as State, RepairStage};
+use crate::types::repair::{Portion, RepairOfMemberState as State, RepairReport, RepairStage};
 use crate::types::storage::Space;
 use crate::wire::load::Load;
 use crate::wire::message::OpId;
@@ -64,6 +64,13 @@ const RECHECK_AFTER_MS: u64 = 2_000;
 /// How often a repair on demand tries to compare with a member, if the comparisons stay incomplete.
 const ATTEMPTS_MAX: usize = 2;
 
+impl AntiEntropy {
+    /// Progress of the repair that an operator asked for, or the result of the last one.
+    pub(crate) const fn repair_report(&self) -> &RepairReport {
+        &self.repair.report
+    }
+}
+
 pub(crate) struct RepairAllOp {
     id: OpId,
     /// How far the chunks have been counted: the partition, and the last chunk in it.
@@ -74,6 +81,8 @@ pub(crate) struct RepairAllOp {
     attempts: Vec<NodeId>,
     /// All members are being compared a second time, because some rows were still unreadable.
     is_rechecking: bool,
+    /// The damaged ranges that have become readable again, but whose bodies have not been checked.
+    recovered: Vec<KeyRange>,
     /// Since when the repair on demand has waited only for members that it cannot compare with, in monotonic
     /// microseconds.
     idle_from_us: Option<u64>,
@@ -89,10 +98,8 @@ impl RepairAllOp {
         let layout = step.layout();
         let parts = (STAGES.len() * layout.partition_count()) as u64;
         let others = layout.members().iter().map(|member| member.id);
-        let others: Vec<NodeId> = others.filter(|node| *node != me).collect();
-        step.anti_entropy
-            .repair
-            .begin(step.now().wall_ms, others.into_iter(), parts);
+        let (now_ms, others) = (step.now().wall_ms, others.filter(|node| *node != me));
+        step.anti_entropy.repair.begin(now_ms, others, parts);
         step.tell(ClusterEvent::RepairBegun);
         let op = Self {
             id: step.new_op(),
@@ -101,6 +108,7 @@ impl RepairAllOp {
             chunks: 0,
             attempts: Vec::new(),
             is_rechecking: false,
+            recovered: Vec::new(),
             idle_from_us: None,
         };
         step.spawned.push(Box::new(op));
@@ -198,15 +206,9 @@ impl RepairAllOp {
             };
             set_state(step, node, state);
         }
-        let wanted: Vec<NodeId> = step
-            .anti_entropy
-            .repair
-            .report
-            .members
-            .iter()
-            .filter(|member| matches!(member.state, State::Waiting | State::Down))
-            .map(|member| member.node)
-            .collect();
+        let members = step.anti_entropy.repair.report.members.iter();
+        let wanted = members.filter(|member| matches!(member.state, State::Waiting | State::Down));
+        let wanted = Vec::from_iter(wanted.map(|member| member.node));
         for node in &wanted {
             // This node must not compare until other members have confirmed that its disk is no old copy (rule S1).
             let can_be_asked = step.is_up(*node) && step.disk().trust().is_confirmed();
@@ -236,10 +238,7 @@ impl RepairAllOp {
     /// The last stage of a repair on demand: waits for key and chunk repairs, retries failures, and rereads damaged
     /// ranges.
     fn wait_for_repairs(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        let awaits_keys = step
-            .anti_entropy
-            .key_repairs
-            .is_awaited_by(RepairWaiter::RepairOnDemand);
+        let awaits_keys = (step.anti_entropy.key_repairs).is_awaited_by(RepairWaiter::RepairOnDemand);
         if retry_failed(step) || awaits_keys || step.anti_entropy.repair.awaits_chunk_repairs() {
             return poll_later(step);
         }
@@ -248,14 +247,13 @@ impl RepairAllOp {
                 // Queue the damaged range again, because one reread may not have covered all of it.
                 step.anti_entropy.repair.note_damaged(space, &range);
             } else if space == Space::Rows {
-                let segments = step.fingerprints().segments_in(space, &range);
-                step.anti_entropy.repair.note_recovered(segments.into_iter());
+                self.recovered.extend(step.fingerprints().segments_in(space, &range));
             }
             return Progress::Until(step.now().after_ms(PAUSE_MS));
         }
-        if let Some(segment) = step.anti_entropy.repair.take_recovered() {
+        if let Some(segment) = self.recovered.pop() {
             let found = check_bodies(step, &segment);
-            step.anti_entropy.repair.report.damaged += found.damaged;
+            step.anti_entropy.repair.count_damaged(found.damaged);
             return Progress::Until(step.now().after_ms(found.pause_ms()));
         }
         let unreadable = unreadable(step);
@@ -266,9 +264,7 @@ impl RepairAllOp {
             step.anti_entropy.repair.compare_again();
             return Progress::Until(step.now().after_ms(RECHECK_AFTER_MS));
         }
-        unreadable
-            .iter()
-            .for_each(|_| step.anti_entropy.repair.count_unrepaired(None));
+        step.anti_entropy.repair.report.unhealed += unreadable.len() as u64;
         step.anti_entropy.repair.end(step.now().wall_ms);
         let report = &step.anti_entropy.repair.report;
         let ended = ClusterEvent::RepairEnded {

@@ -3,7 +3,7 @@
 //!
 //! Scrubs, comparisons and repairs run as they always do. While a repair on demand is running, they
 //! report here what they found and how they ended. So the repair on demand can wait for them,
-//! repeat what failed, and report the outcome. At other times the methods change nothing.
+//! repeat what failed, and report the outcome. At other times nothing is counted.
 //!
 //! **Invariants.** At most [`FAILED_MAX`] failed keys and as many chunks are remembered. Beyond
 //! that they are only counted (promise P8).
@@ -17,7 +17,7 @@ use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{ChunkId, NodeId, ObjectKey};
 use crate::types::place::Place;
 use crate::types::repair::{NAMED_MAX, Portion, RepairOfMember, RepairOfMemberState, RepairReport, RepairStage};
-use crate::types::storage::{ChunkHeader, Space};
+use crate::types::storage::{ChunkHeader, ScrubFindings, Space};
 
 /// The most failed keys, and the most failed chunks, that are remembered for a retry. Also limits the given-up keys.
 const FAILED_MAX: usize = 1_024;
@@ -25,7 +25,7 @@ const FAILED_MAX: usize = 1_024;
 /// The state of the running repair on demand, or of the last one.
 #[derive(Debug, Default)]
 pub(crate) struct RepairProgress {
-    pub(crate) report: RepairReport,
+    pub(super) report: RepairReport,
     /// The repair on demand is waiting for its scrub to begin.
     is_scrub_wanted: bool,
     is_scrub_over: bool,
@@ -40,8 +40,6 @@ pub(crate) struct RepairProgress {
     /// The ranges with unreadable rows. The rows behind the damage were not checked, so each range is reread at the
     /// end.
     damaged: Vec<(Space, KeyRange)>,
-    /// The damaged ranges that have become readable again, but whose bodies have not been checked.
-    recovered: Vec<KeyRange>,
     /// The damaged chunks that no object needs. The scrub has counted each once, and the final report leaves them out.
     unneeded_chunks: BTreeSet<ChunkId>,
     /// The member with which the repair on demand is comparing.
@@ -85,6 +83,11 @@ impl RepairProgress {
         self.report.ended_ms = now_ms;
         self.report.stage = RepairStage::Over;
     }
+
+    /// Notes that this disk no longer counts as damaged, which outdates the report of a repair that has ended.
+    pub(crate) const fn note_damage_gone(&mut self) {
+        self.report.is_damage_gone |= !self.is_running();
+    }
 }
 
 /// The progress of the scrub of a repair on demand.
@@ -102,6 +105,27 @@ impl RepairProgress {
         core::mem::replace(&mut self.is_scrub_wanted, false)
     }
 
+    pub(crate) fn note_rows_scrubbed(&mut self, count: u64) {
+        self.report.records.advance(count);
+    }
+
+    pub(crate) fn note_all_rows_scrubbed(&mut self) {
+        self.report.records.finish();
+        self.report.stage = RepairStage::Chunks;
+    }
+
+    pub(crate) fn note_chunks_scrubbed(&mut self, found: &ScrubFindings) {
+        self.report.chunks.advance(found.pieces);
+        self.report.bytes.advance(found.piece_bytes);
+        // Other homes find the chunks of an unreadable range missing in a comparison, and send them.
+        self.report.damaged += found.unreadable_ranges;
+        self.report.unhealed += found.unreadable_ranges;
+    }
+
+    pub(crate) const fn count_damaged(&mut self, count: u64) {
+        self.report.damaged += count;
+    }
+
     pub(crate) const fn note_scrub_over(&mut self) {
         self.is_scrub_over = true;
     }
@@ -117,14 +141,6 @@ impl RepairProgress {
 
     pub(crate) fn take_damaged(&mut self) -> Option<(Space, KeyRange)> {
         self.damaged.pop()
-    }
-
-    pub(crate) fn note_recovered(&mut self, segments: impl Iterator<Item = KeyRange>) {
-        self.recovered.extend(segments);
-    }
-
-    pub(crate) fn take_recovered(&mut self) -> Option<KeyRange> {
-        self.recovered.pop()
     }
 }
 
@@ -159,12 +175,8 @@ impl RepairProgress {
 
     /// Counts a record, chunk or range that could not be repaired, and adds its key to the report if that is known.
     pub(crate) fn count_unrepaired(&mut self, of: Option<&ObjectKey>) {
-        let RepairReport {
-            unhealed,
-            unhealed_keys: named,
-            ..
-        } = &mut self.report;
-        *unhealed += 1;
+        self.report.unhealed += 1;
+        let named = &mut self.report.unhealed_keys;
         if let Some(of) = of
             && named.len() < NAMED_MAX
             && !named.contains(of)

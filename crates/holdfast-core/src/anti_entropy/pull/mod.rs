@@ -172,10 +172,8 @@ impl PullOp {
             if is_merged && after != before {
                 let (of, nodes) = (place.object_key(), alloc::vec![step.me()]);
                 step.tell(ClusterEvent::Repaired { of, nodes });
-                step.anti_entropy.key_repairs.repaired_count += 1;
-                step.anti_entropy
-                    .repair
-                    .note_fetched(u64::from(self.asker.0 == step.me()));
+                step.anti_entropy.key_repairs.note_repaired();
+                (step.anti_entropy.repair).note_fetched(u64::from(self.asker.0 == step.me()));
             }
             self.is_held[at] = after == Some(*digest);
         }

@@ -23,6 +23,7 @@ use crate::replica::chunks::keys::chunk_key;
 use crate::replica::chunks::make_queue::weight;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
+use crate::types::backoff::Backoff;
 use crate::types::erasure::{ChecksumsDigest, Piece};
 use crate::types::event::ClusterEvent;
 use crate::types::garbage::{GcReply, GcRequest};
@@ -39,8 +40,8 @@ use crate::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest, WantedPi
 /// because the member's disk serves clients first, and one unfinished page repeats the scan of all chunks.
 const QUESTIONS_MAX: u32 = 16;
 
-/// The limit of the exponential backoff between two sendings of a request, in milliseconds.
-const QUESTION_PAUSE_MS_MAX: u64 = 3_000;
+/// The pauses between the sendings of a request.
+const QUESTIONS: Backoff = Backoff::new(RESEND_MS, 3_000);
 
 /// The window of a busy home, in units of [`weight`]: two full chunks, so that it fetches one while it syncs another.
 /// A far home begins with it, because its link may be thin.
@@ -143,7 +144,7 @@ pub(crate) struct PieceHandover {
     stage: Stage,
     /// The members that have yet to answer the piece handover's current request, and how often it was sent.
     awaited: BTreeSet<NodeId>,
-    questions: u32,
+    questions: Backoff,
     /// The members that the piece handover skips in its current phase, because they are down, silent or refusing.
     silent: BTreeSet<NodeId>,
     paces: BTreeMap<NodeId, Pace>,
@@ -178,7 +179,7 @@ impl PieceHandover {
                 .collect(),
             offers,
             stage: Stage::Confirm,
-            questions: 0,
+            questions: QUESTIONS,
             silent: BTreeSet::new(),
             paces: BTreeMap::new(),
             made_bytes: 0,
@@ -238,7 +239,7 @@ impl PieceHandover {
             self.outcome.has_given_up |= matches!(self.scope, Scope::Home(home) if self.silent.contains(&home));
             let asked = self.short_parts(step).into_iter();
             self.awaited = asked.flat_map(|(place, _)| step.buckets().homes_of(&place)).collect();
-            (self.stage, self.questions, self.silent) = (Stage::Explain, 0, BTreeSet::new());
+            (self.stage, self.questions, self.silent) = (Stage::Explain, QUESTIONS, BTreeSet::new());
         }
         if self.stage == Stage::Explain && self.has_asked_all(step) {
             let mut is_due = false;
@@ -258,11 +259,11 @@ impl PieceHandover {
 
     /// Sends or resends the current stage's request if that is due. Returns whether no further answer is awaited.
     fn has_asked_all(&mut self, step: &mut ReplicaStep<'_>) -> bool {
-        if self.questions == 0 || self.wake_us <= step.now().mono_us {
-            let pause_ms = QUESTION_PAUSE_MS_MAX.min(RESEND_MS << self.questions);
-            (self.questions, self.wake_us) = (self.questions + 1, step.now().after_ms(pause_ms));
+        if self.questions.is_due(step.now()) {
+            self.questions.fail(step.now());
+            self.wake_us = self.questions.due_us();
             for node in self.awaited.clone() {
-                if self.questions > QUESTIONS_MAX || !step.is_up(node) {
+                if self.questions.failures() > QUESTIONS_MAX || !step.is_up(node) {
                     self.give_up(node);
                 } else {
                     self.ask(step, node);

@@ -34,9 +34,7 @@ impl CompareOp {
             return Some(suspended);
         }
         step.chunks_mut().read_segments(&spans);
-        step.anti_entropy
-            .repair
-            .comparison_progressed(self.peer, step.now().mono_us);
+        (step.anti_entropy.repair).comparison_progressed(self.peer, step.now().mono_us);
         Some(Progress::Until(step.now().after_ms(PAUSE_MS)))
     }
 

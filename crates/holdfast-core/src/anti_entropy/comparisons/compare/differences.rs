@@ -141,9 +141,7 @@ impl CompareOp {
             .to_fetch
             .iter()
             .filter(|to_fetch| !own.contains_key(&to_fetch.from));
-        step.anti_entropy
-            .repair
-            .note_differences(found + only_there.count() as u64);
+        (step.anti_entropy.repair).note_differences(found + only_there.count() as u64);
         step.anti_entropy.comparisons.differences += found;
     }
 
@@ -227,9 +225,7 @@ impl CompareOp {
                 self.tasks.push_front(task);
                 return suspended;
             }
-            step.anti_entropy
-                .repair
-                .comparison_progressed(self.peer, step.now().mono_us);
+            (step.anti_entropy.repair).comparison_progressed(self.peer, step.now().mono_us);
             match task {
                 Task::Repair(place) => {
                     self.sought.retain(|_| place.bucket != SYSTEM_BUCKET);

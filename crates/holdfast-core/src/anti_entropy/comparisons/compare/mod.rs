@@ -192,9 +192,7 @@ impl CompareOp {
             return suspended;
         }
         let partitions = step.layout().partition_count() as u64;
-        step.anti_entropy
-            .repair
-            .comparison_reached(self.peer, self.data, self.stage, &range.from, partitions);
+        (step.anti_entropy.repair).comparison_reached(self.peer, self.data, self.stage, &range.from, partitions);
         let own = match shared_fingerprint(step.replica_mut(), self.peer, what, &range) {
             Ok(own) => own,
             Err(Refusal::NotReadYet) => {
@@ -288,9 +286,7 @@ impl CompareOp {
     fn take_answer(&mut self, step: &mut AntiEntropyStep<'_>, result: Result<Comparison, Refusal>) -> Progress {
         self.awaits_reply = false;
         if result != Err(Refusal::NotReadYet) {
-            step.anti_entropy
-                .repair
-                .comparison_progressed(self.peer, step.now().mono_us);
+            (step.anti_entropy.repair).comparison_progressed(self.peer, step.now().mono_us);
         }
         // Take a new operation id, so that a duplicate answer is dropped instead of settling another range.
         self.id = step.new_op();

@@ -6,12 +6,12 @@
 //! **Invariant**: damage that was known counts until it is repaired, or until a whole scrub has not found it again.
 //! Only a marker is stored, so after a restart the disk counts as damaged until that scrub has ended.
 
+pub(crate) mod unreadable_rows;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::anti_entropy::damage::chunk_repair::ChunkRepairOp;
-use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::anti_entropy::{AntiEntropy, AntiEntropyStep};
 use crate::layout::Layout;
 use crate::replica::parts::Parts;
@@ -87,6 +87,14 @@ impl KnownDamage {
 
     pub(crate) fn forget_key(&mut self, place: &Place) {
         self.keys.remove(place);
+    }
+
+    pub(crate) fn next_keys_to_retry(&mut self, count_max: usize) -> Vec<Place> {
+        let is_next = |key: &&Place| self.last_retried.as_ref().is_none_or(|last| *key > last);
+        let (next, earlier): (Vec<_>, Vec<_>) = self.keys.iter().partition(is_next);
+        let due = Vec::from_iter(next.into_iter().chain(earlier).take(count_max).cloned());
+        self.last_retried = due.last().cloned();
+        due
     }
 
     /// Notes that a comparison could not read chunks that a member may lack. Unlike an I/O error, corruption never
@@ -177,7 +185,7 @@ impl AntiEntropyStep<'_> {
         let is_lasting = self.disk().has_lasting_damage();
         let is_found = is_lasting
             || !self.anti_entropy.damage.keys.is_empty()
-            || self.has_unreadable_rows()
+            || self.unreadable.count() > 0
             || self.fingerprints().damaged_ranges_count() > 0
             || self.chunks().pieces().has_damage()
             || self.acceptor().has_known_damage()
@@ -197,25 +205,9 @@ impl AntiEntropyStep<'_> {
                 batch.put(Space::Meta, DAMAGED_KEY.to_vec(), Bytes::new());
             } else {
                 batch.remove(Space::Meta, DAMAGED_KEY.to_vec());
+                self.anti_entropy.repair.note_damage_gone();
             }
             self.disk_mut().write_changes(batch);
-            let report = &mut self.anti_entropy.repair.report;
-            report.is_damage_gone |= !is_damaged && !report.is_running;
-        }
-    }
-
-    /// Retries the repairs that were skipped or have failed. Otherwise their damage would count until the next read.
-    pub(crate) fn retry_repairs(&mut self) {
-        self.assign_unreadable_rows();
-        self.repair_hints();
-        ChunkRepairOp::retry_damaged(self);
-        let (damage, room) = (&mut self.anti_entropy.damage, self.anti_entropy.key_repairs.room());
-        let is_next = |key: &&Place| damage.last_retried.as_ref().is_none_or(|last| *key > last);
-        let (next, earlier): (Vec<_>, Vec<_>) = damage.keys.iter().partition(is_next);
-        let due = Vec::from_iter(next.into_iter().chain(earlier).take(room).cloned());
-        damage.last_retried = due.last().cloned();
-        for place in due {
-            ReadRepairOp::spawn(self, &place);
         }
     }
 }

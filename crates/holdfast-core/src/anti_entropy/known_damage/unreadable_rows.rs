@@ -40,11 +40,11 @@ impl UnreadableRows {
         }
     }
 
-    pub(crate) fn count(&self) -> u64 {
+    pub(super) fn count(&self) -> u64 {
         self.rows.borrow().len() as u64
     }
 
-    pub(crate) fn take_overflow(&self) -> bool {
+    pub(super) fn take_overflow(&self) -> bool {
         self.has_overflowed.take()
     }
 
@@ -76,10 +76,6 @@ fn place_of(space: Space, key: &[u8]) -> Option<Place> {
 }
 
 impl AntiEntropyStep<'_> {
-    pub(crate) fn has_unreadable_rows(&self) -> bool {
-        self.unreadable.count() > 0
-    }
-
     /// Whether a row is a body without which its key reads completely. A salvage can leave one that no record names,
     /// and no repair would ever write it.
     fn is_unneeded_body(&self, space: Space, key: &[u8]) -> bool {
