@@ -19,6 +19,12 @@ const fn share_min(catch_up: &CatchUp) -> u64 {
     if catch_up.outage.has_chunks() { 40 } else { 70 }
 }
 
+/// The most bytes that may cross between sites for these missed objects.
+#[must_use]
+pub const fn crossed_bytes_max(objects: u64, missed_bytes: u64) -> u64 {
+    missed_bytes * CROSSED_PER_CENT_MAX / 100 + objects * CROSSED_BYTES_PER_OBJECT_MAX
+}
+
 pub fn check(monitor: &mut Monitor, now_us: u64, catch_up: &CatchUp) {
     let (outage, missed_bytes) = (catch_up.outage, catch_up.missed_bytes());
     let overhead_bytes = catch_up.objects * CROSSED_BYTES_PER_OBJECT_MAX;
@@ -26,7 +32,7 @@ pub fn check(monitor: &mut Monitor, now_us: u64, catch_up: &CatchUp) {
         return monitor.violated(now_us, Promise::CatchUpFillsLink, catch_up.to_string());
     };
 
-    let is_over = catch_up.crossed_bytes > missed_bytes * CROSSED_PER_CENT_MAX / 100 + overhead_bytes;
+    let is_over = catch_up.crossed_bytes > crossed_bytes_max(catch_up.objects, missed_bytes);
     monitor.report(
         now_us,
         Promise::MissedBytesCrossOnce,

@@ -21,7 +21,7 @@ use super::{PARTITION_BITS, START_S};
 use crate::uplinks::WideArea;
 
 /// A home line: 5 Mbit/s at 40 ms.
-const THIN: WideArea = WideArea {
+pub(super) const THIN: WideArea = WideArea {
     round_trip_us: 40_000,
     bytes_per_s: 625_000,
 };
@@ -33,13 +33,13 @@ const LONG: WideArea = WideArea {
 };
 
 /// Enough objects to fill every window of the repair several times.
-const OBJECTS: u64 = 200;
+pub(super) const OBJECTS: u64 = 200;
 
 /// Time for gossip to notice that a site has gone.
-const NOTICING_S: u64 = 15;
+pub(super) const NOTICING_S: u64 = 15;
 
 /// Bytes are counted for this long after the last object has arrived, because duplicates may still be sent.
-const AFTERMATH_S: u64 = 20;
+pub(super) const AFTERMATH_S: u64 = 20;
 
 /// A catch-up that takes longer is given up.
 const CATCH_UP_US_MAX: u64 = 600 * SECOND_US;
@@ -57,7 +57,7 @@ pub enum Sites {
 }
 
 impl Sites {
-    fn layout(self) -> Layout {
+    pub(super) fn layout(self) -> Layout {
         let disks = if self == Self::ThreeDisksEach { 3 } else { 1 };
         let member = |index: u64| Member {
             id: NodeId(index + 1),

@@ -167,6 +167,11 @@ impl CountedCluster {
         self.inputs.push(self.now_us, (0, input));
     }
 
+    /// The layout that the first member has now.
+    pub(super) fn first_layout(&self) -> &Layout {
+        self.members[0].node.layout()
+    }
+
     pub(super) fn have_all_left(&self, stamp: LayoutStamp) -> bool {
         self.members.iter().all(|member| member.node.layout().stamp() > stamp)
     }

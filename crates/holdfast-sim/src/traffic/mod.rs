@@ -3,7 +3,7 @@
 //!
 //! `cluster.rs` runs the nodes, `load.rs` is their clients, `counts.rs` sorts messages into kinds, and
 //! `table.rs` prints them. `chores.rs` counts single tasks. `docs/internals/scale.md` has the results.
-//! `catch_up.rs` measures what a site costs that returns after an outage.
+//! `catch_up.rs` measures what a site costs that returns after an outage, and `replacement.rs` one that is replaced.
 //!
 //! **Weak**: there are no faults but that outage, and nothing above the core runs.
 
@@ -12,6 +12,7 @@ pub mod chores;
 mod cluster;
 pub mod counts;
 mod load;
+pub mod replacement;
 pub mod table;
 
 use std::sync::Arc;

@@ -1,10 +1,13 @@
 //! What a node sends must not grow with the number of members, unless its work does.
 
+use holdfast_sim::checkers::healing_cost::crossed_bytes_max;
+use holdfast_sim::traffic::catch_up::Sites;
 use holdfast_sim::traffic::chores::{Chores, layouts_sent_for_a_change};
 use holdfast_sim::traffic::counts::TrafficKind::{
     Chord, Chunks, Comparisons, GarbageCollection, Gets, Gossip, Listings, Other, Writes,
 };
 use holdfast_sim::traffic::counts::{TrafficCounts, TrafficKind};
+use holdfast_sim::traffic::replacement::Replacement;
 use holdfast_sim::traffic::{Traffic, layout_of_disks, layout_of_nodes};
 
 const FEW: u64 = 8;
@@ -59,4 +62,23 @@ fn a_collection_takes_as_many_round_trips_among_four_times_the_disks() {
 fn a_member_gets_a_new_layout_only_a_few_times() {
     let sent = layouts_sent_for_a_change(layout_of_disks(48));
     assert!((47..=5 * 48).contains(&sent), "{sent}");
+}
+
+fn assert_each_byte_crosses_once(sites: Sites, are_old_dead: bool) {
+    let replacement = Replacement { sites, are_old_dead };
+    let cost = replacement.measure();
+    // The two runs send slightly different numbers of layouts, so the difference can be below the bytes of the bodies.
+    let allowed = cost.missed_bytes * 9 / 10..=crossed_bytes_max(cost.objects, cost.missed_bytes);
+    assert!(allowed.contains(&cost.crossed_bytes), "{cost:?}");
+}
+
+/// Comparisons leave a new home alone until it is filled, and its second source sends only what differs (rule L5).
+#[test]
+fn a_dead_witness_is_replaced_with_each_byte_crossing_once() {
+    assert_each_byte_crosses_once(Sites::ServersAndWitness, true);
+}
+
+#[test]
+fn a_drained_site_is_replaced_with_each_byte_crossing_once() {
+    assert_each_byte_crosses_once(Sites::ThreeDisksEach, false);
 }
