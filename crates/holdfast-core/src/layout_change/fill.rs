@@ -2,7 +2,7 @@
 //!
 //! One pass is enough. The source answers only in the joint layout, so it accepts no more writes of earlier layouts,
 //! and later writes reach the new homes directly. Sources are copied one after another, and only rows that differ are
-//! fetched, so each row travels once.
+//! fetched. Only the versions that a register's receipts name are fetched from every source.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

@@ -8,7 +8,7 @@
 //! and counted, because it is a bug in this program.
 //!
 //! The checks of records skip damaged ranges and hints. So a scrub that must find forgotten damage again first reads
-//! every row of every keyspace whose damage counts, and `unreadable_rows.rs` notes the reads that fail.
+//! every row of every keyspace whose damage counts, and `known_damage` notes the reads that fail.
 //!
 //! The disk checks the chunks itself, in the order in which it holds them, and names suspects. The scrub reads each
 //! suspect as any other piece, and only that read counts as evidence of damage.

@@ -156,7 +156,7 @@ impl ForwardAttempt {
         let end_us = now.mono_us + 2 * now.mono_us.saturating_sub(self.asked_us);
         end_us > self.deadline_us
             && matches!(request, Request::Put(put) if put.needs_round())
-            && matches!(fault, WriteFault::Unavailable { down, .. }
+            && matches!(fault, WriteFault::Unavailable { needed: 1, reached: 0, down }
                 if !down.is_empty() && !down.iter().copied().any(is_up))
     }
 
