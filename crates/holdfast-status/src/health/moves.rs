@@ -58,7 +58,9 @@ impl ClusterHealth<'_> {
             .filter_map(|report| report.left_s)
             .max()
             .filter(|_| stuck.is_none());
-        let how_far = percent.map_or_else(String::new, |percent| format!(": {}", progress_text(percent, left_s)));
+        // The figure stays at 99 while uploads and Paxos registers are copied, which nobody counts.
+        let shown = percent.filter(|percent| *percent < 99);
+        let how_far = shown.map_or_else(String::new, |percent| format!(": {}", progress_text(percent, left_s)));
         let outdated = self
             .buckets
             .iter()
