@@ -142,9 +142,8 @@ impl ForwardAttempt {
         (self.granted_up_to, self.was_refused) = (self.granted_before, true);
     }
 
-    /// Whether the current home's refusal of a round is final (rule V8). Another coordinator may reach the members that
-    /// were missing. But if the forwarding node misses them too, and an attempt would likely outlast the deadline, the
-    /// client is better served by the reason than by a timeout.
+    /// Whether the current home's refusal is final (rule D7). If another home would likely repeat it, and might outlast the
+    /// deadline, the client is better served by the reason than by a timeout.
     pub(crate) fn is_final_refusal(
         &self,
         now: Now,
@@ -152,12 +151,22 @@ impl ForwardAttempt {
         fault: &WriteFault,
         is_up: impl Fn(NodeId) -> bool,
     ) -> bool {
+        let is_likely_repeated = match fault {
+            WriteFault::NoSuchUpload => true,
+            // A whole read has a gap (rule V8), and the forwarding node misses the same members.
+            WriteFault::Unavailable {
+                needed: 1,
+                reached: 0,
+                down,
+            } => {
+                matches!(request, Request::Put(put) if put.needs_round())
+                    && !down.is_empty()
+                    && !down.iter().copied().any(is_up)
+            }
+            _ => false,
+        };
         // An attempt that succeeds takes about twice as long as one that is refused, because it also accepts and commits.
-        let end_us = now.mono_us + 2 * now.mono_us.saturating_sub(self.asked_us);
-        end_us > self.deadline_us
-            && matches!(request, Request::Put(put) if put.needs_round())
-            && matches!(fault, WriteFault::Unavailable { needed: 1, reached: 0, down }
-                if !down.is_empty() && !down.iter().copied().any(is_up))
+        is_likely_repeated && now.mono_us + 2 * now.mono_us.saturating_sub(self.asked_us) > self.deadline_us
     }
 
     pub(crate) const fn was_refused(&self) -> bool {

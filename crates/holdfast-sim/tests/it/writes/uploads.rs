@@ -138,6 +138,19 @@ fn changes_of_the_layout_do_not_delay_the_refusal_of_a_completion() {
     });
 }
 
+/// Each home needs six round trips to refuse a late repetition. Between distant sites, asking all of them timed out.
+#[test]
+fn a_refused_completion_goes_to_no_further_home_when_time_is_short() {
+    must_hold(four_nodes(None), |cluster, [a, _, _, other]| {
+        create(cluster, a, settings(2));
+        complete(cluster, a);
+        must_put(cluster, 1, a, value("later"));
+        (cluster.latency_us, cluster.deadline_ms) = (|_, _| 120_000, 2_500);
+        let answer = cluster.ask(other, completion());
+        matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::NoSuchUpload)
+    });
+}
+
 /// The row of a completed upload was damaged, and a home that had missed the completion replaced it with its own. Two of
 /// three homes then had the upload as open.
 #[test]
