@@ -113,8 +113,10 @@ impl World {
             return monitor.decline(promise, "the peer has lost the disk that was compared");
         }
         monitor.coverage.note(Situation::DifferencesJudged);
+        // A power cut may take a repaired row from the peer after it was compared. Its next process compares anew.
         let found = rows
             .iter()
+            .filter(|row| self.node_of(row.lacker).is_some())
             .find(|row| self.differs(row) && self.is_compared(pair, &row.key))
             .map(|row| {
                 let place = Place::parse(&row.key).map(|(place, _)| place.key);
