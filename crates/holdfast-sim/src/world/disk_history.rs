@@ -48,11 +48,17 @@ pub struct DiskHistory {
     found_corrupt: BTreeSet<PieceId>,
     /// When each piece was last written, or read completely.
     verified_us: BTreeMap<PieceId, u64>,
+    /// The batches in which the present process has removed each row of the worklist of strays.
+    delistings: BTreeMap<Vec<u8>, Vec<WriteSeq>>,
 }
 
 impl DiskHistory {
     /// Notes a change of a row before the store makes it.
     pub(super) fn note_row(&mut self, store: &MemoryStore, space: Space, key: &[u8], after: Option<&Bytes>) {
+        let seq = WriteSeq(store.last_write().0 + 1);
+        if space == Space::Strays && after.is_none() {
+            self.delistings.entry(key.to_vec()).or_default().push(seq);
+        }
         let is_judged = match (space, after) {
             (Space::Meta, Some(_)) => key == LAYOUT_VOTE_KEY,
             (Space::Meta, None) => key == REFILLING_KEY,
@@ -64,7 +70,7 @@ impl DiskHistory {
         }
         let before = store.get(space, key).ok().flatten();
         self.new_rows.push(RowWrite {
-            seq: WriteSeq(store.last_write().0 + 1),
+            seq,
             space,
             key: key.to_vec(),
             before,
@@ -110,6 +116,14 @@ impl DiskHistory {
     pub(crate) fn note_start(&mut self) {
         self.pending.clear();
         self.found_corrupt.clear();
+        self.delistings.clear();
+    }
+
+    /// Whether a batch that is later than `after` has removed this row of the worklist of strays, and is synced.
+    #[must_use]
+    pub fn has_delisted_durably(&self, store: &MemoryStore, key: &[u8], after: WriteSeq) -> bool {
+        let mut batches = self.delistings.get(key).into_iter().flatten();
+        batches.any(|seq| after < *seq && *seq <= store.last_synced())
     }
 
     #[must_use]

@@ -190,7 +190,11 @@ impl World {
             .filter(|own| request.stamps == [own.stamp()])?;
         let placement = self.placement_of(member, layout, &disk.store.piece(id)?.header)?;
         let needs_row = is_hinted || placement.piece_of(self.ids[member]) != Some(id.piece);
-        (needs_row && self.is_listed_unsynced(member, (id.partition, id.chunk))).then(|| {
+        // On a slow disk, the homes may confirm a stray before its write is acknowledged. If the removal of its row is
+        // synced, the row was, too. An unsynced row then belongs to a later arrival, which gets a reply of its own.
+        let row = row_of_chunk((id.partition, id.chunk));
+        let is_delivered = disk.history.has_delisted_durably(&disk.store, &row, request.last_write);
+        (needs_row && !is_delivered && self.is_listed_unsynced(member, (id.partition, id.chunk))).then(|| {
             format!(
                 "n{member} acknowledges {} before its hint or its row of the worklist is synced",
                 name(id)

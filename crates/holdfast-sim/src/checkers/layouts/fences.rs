@@ -126,7 +126,7 @@ pub struct Arrivals {
     /// When it first arrived.
     pub arrived_us: u64,
     /// The last batch that the disk had written by then.
-    last_write: WriteSeq,
+    pub last_write: WriteSeq,
     /// The stamps of the arrivals that were not older than the member's layout.
     pub stamps: Vec<LayoutStamp>,
     /// The different forms in which it has arrived, if a checker needs them to judge the reply.
