@@ -153,19 +153,20 @@ pub(crate) struct HintHolders {
 impl HintHolders {
     /// The holders that gossip names, and the likely ones. The caller must ask those that are [`Self::pending`].
     pub(crate) fn of(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> Self {
-        let known = holders_of(step, partition, settings.copies());
-        let guessed = guessed_holders(step, settings, partition);
-        Self::new(step, settings, partition, known, &guessed)
+        Self::beside(step, settings, partition, Vec::new())
     }
 
-    /// Adds this node to the `known` holders if it has hints. It knows that without gossip, so it is never guessed.
-    pub(crate) fn new(
+    /// The same, beside holders that are `known` from a survey. This node knows its own hints, so it is never guessed.
+    pub(crate) fn beside(
         step: &CoordinatorStep<'_>,
         settings: &BucketSettings,
         partition: Partition,
         mut known: Vec<NodeId>,
-        guessed: &[NodeId],
     ) -> Self {
+        let mut gossiped = holders_of(step, partition, settings.copies());
+        gossiped.retain(|node| !known.contains(node));
+        known.extend(gossiped);
+        let guessed = guessed_holders(step, settings, partition);
         let me = step.me();
         let has_hints = step.hints().index().are_of(partition) && !step.is_planted(Planted::OwnHintUnread);
         if has_hints && !step.layout().is_home(me, partition, settings.copies()) && !known.contains(&me) {

@@ -386,3 +386,33 @@ fn a_get_asks_a_holder_again_that_became_long_silent_during_it() {
     cluster.drop_held(holder, reader);
     assert_eq!(shown(cluster.answer()), "new");
 }
+
+/// A second home returned during the survey, which the holder did not answer. The two homes then made a quorum, and the
+/// get neither asked nor named that holder, although gossip had reported its hint.
+#[test]
+fn a_get_asks_a_holder_that_its_survey_has_not_heard() {
+    let mut cluster = SmallCluster::new(5);
+    let [reader, returning, writer, empty, holder] = settled_roles(&mut cluster).try_into().expect("five members");
+    let is_stalled = move |to, message: &Message| match message {
+        Message::GcRequest { .. } => to == holder,
+        Message::Write(_) | Message::Compare { .. } | Message::Pull { .. } => true,
+        other => matches!(other, Message::Read { to_merge: true, .. }),
+    };
+    miss_write(&mut cluster, &[returning, empty, reader], writer, reader);
+    cluster.isolate(writer);
+    cluster.isolate(returning);
+    cluster.delay(move |_, to, message| {
+        is_stalled(to, message) || to == holder && matches!(message, Message::Read { .. })
+    });
+    cluster.join(reader, holder);
+    cluster.pass_whole_ms(3_000);
+    let known = cluster.nodes[reader].0.hint_holders(place("k").partition);
+    assert_eq!(known, [node_at(holder)]);
+    cluster.begin(2, reader, get(settings(2)));
+    cluster.pass_whole_ms(3_000);
+    assert!(cluster.answers().is_empty(), "the survey still waits for the holder");
+    cluster.delay(move |_, to, message| is_stalled(to, message));
+    cluster.join(reader, returning);
+    cluster.pass_whole_ms(10_000);
+    assert_eq!(shown(cluster.answer()), "new");
+}

@@ -142,6 +142,7 @@ impl GetOp {
         if self.survey.is_some() {
             // Look up the homes again, because the layout may have changed during the survey of hints.
             self.tally = read_tally(step, self.place.partition, &self.settings);
+            self.is_in_doubt |= is_in_doubt(step, &self.settings, self.place.partition);
             self.holders = self.surveyed_holders(step);
         } else {
             self.is_in_doubt = is_in_doubt(step, &self.settings, self.place.partition);
@@ -303,7 +304,7 @@ impl GetOp {
         if self.needs_survey(step) {
             return self.begin_survey(step);
         }
-        if self.survey.is_none() && self.holders.are_outdated(step, &self.settings, self.place.partition) {
+        if self.holders.are_outdated(step, &self.settings, self.place.partition) {
             return self.begin_again(step);
         }
         let Some(version) = self.choose_version(step) else {

@@ -74,13 +74,14 @@ impl GetOp {
         }
     }
 
-    /// The members that, according to the survey, hold hints for the key's partition.
+    /// The members that, according to the survey, hold hints for the key's partition, and those that any get asks. The
+    /// survey may not have heard a holder, and if R homes answer after all, no proof notices that (rule Q3).
     pub(super) fn surveyed_holders(&self, step: &CoordinatorStep<'_>) -> HintHolders {
         let partition = self.place.partition;
         let holds = |node: &NodeId| self.survey.iter().any(|survey| survey.holds_hints(*node, partition));
         let members = step.layout().members().iter().map(|member| member.id);
         let holders = members.filter(|node| self.tally.get(*node).is_none() && step.is_up(*node));
-        HintHolders::new(step, &self.settings, partition, holders.filter(holds).collect(), &[])
+        HintHolders::beside(step, &self.settings, partition, holders.filter(holds).collect())
     }
 
     /// The error with which the get fails if its merged record may be outdated. A client that believes a wrong *not
@@ -150,11 +151,12 @@ impl GetOp {
             Some(testimony) => (!testimony.hinted.is_empty() && record.context().includes(&testimony.hinted))
                 .then_some(&testimony.owed),
             // A non-home that refills a lost disk is assumed to hold a hint for all homes. It refuses surveys, but has
-            // no rows from being a home.
+            // no rows from being a home. Another member counts only if the get has taken it as a stand-in.
             None => {
                 let facts = step.membership().gossip.facts_of(node);
                 let is_filling = facts.is_some_and(|facts| facts.trust == Trust::Filling);
-                (is_filling && !layout.is_home(node, partition, n)).then_some(&homes)
+                let counts = node == step.me() || self.tally.get(node).is_some();
+                (is_filling && counts && !layout.is_home(node, partition, n)).then_some(&homes)
             }
         };
         let others = self.copies.iter().filter(|(node, _)| !homes.contains(node));

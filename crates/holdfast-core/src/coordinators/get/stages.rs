@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::get::{GetOp, hedge_us};
 use crate::coordinators::hint_holders::{absent_stand_ins, is_worth_waiting};
+use crate::coordinators::survey::HintSurvey;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::quorum::Vote;
@@ -36,12 +37,15 @@ impl GetOp {
     }
 
     /// Asks the silent holders again, or goes on without them. A get in doubt waits even for a single one, because it
-    /// cannot know yet whether a home will be silent too. After a survey it never gives up: it may answer from one hint
-    /// alone, and the silent holder may have a newer one (rule Q6).
+    /// cannot know yet whether a home will be silent too. It never gives up on a holder that its survey has found,
+    /// or then on this node: it may answer from one hint alone, and the silent holder may have a newer one (rule Q6).
     pub(super) fn holders_timed_out(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let mut late = self.holders.pending().to_vec();
-        let keeps_waiting =
-            self.survey.is_some() || self.is_in_doubt && is_worth_waiting(step, &late, self.asked_us, self.deadline_us);
+        let is_found = |survey: &HintSurvey| {
+            (late.iter()).any(|node| *node == step.me() || survey.holds_hints(*node, self.place.partition))
+        };
+        let keeps_waiting = self.survey.as_deref().is_some_and(is_found)
+            || self.is_in_doubt && is_worth_waiting(step, &late, self.asked_us, self.deadline_us);
         step.note_unanswered(&late, self.asked_us);
         if !keeps_waiting {
             self.holders.give_up(step);
