@@ -21,6 +21,7 @@ use holdfast_store::MemoryStore;
 use super::findings::damaged_items;
 use super::lifecycle::COMPARE_EVERY_SHORT_MS;
 use super::{Process, World};
+use crate::checkers::failures::trust::DiskReport;
 use crate::coverage::Situation;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
@@ -105,7 +106,7 @@ impl World {
             (false, false) => of_disks,
         };
         losses.retain(|loss| !wants_server || loss.iter().all(|disk| !self.layout.is_witness(self.ids[disk])));
-        let damaged = self.secretly_damaged(monitor);
+        let damaged = self.secretly_damaged(monitor, reader);
         losses.retain(|loss| *loss != MachineSet::default() && loss.includes(damaged));
         if losses.is_empty() {
             return false;
@@ -167,16 +168,19 @@ impl World {
         true
     }
 
-    /// The members with damage that they do not report. No budget can count those, so each is one of the losses that it
-    /// allows. That includes a refilled disk, which may have copied a damaged register as damaged (rule C6).
-    fn secretly_damaged(&self, monitor: &Monitor) -> MachineSet {
+    /// The members with damage that they do not report, or whose report has not reached the reader yet (rule T1). Its
+    /// budget cannot count those, so each is one of the losses that it allows. That includes a refilled disk, which may
+    /// have copied a damaged register as damaged (rule C6).
+    fn secretly_damaged(&self, monitor: &Monitor, reader: usize) -> MachineSet {
         let has_spread = monitor.coverage.count(Situation::RegistersDamaged) > 0;
         let is_damaged = |disk: &usize| {
             let of = &self.members[*disk];
             let has_damage =
                 of.disk.store.has_damaged_table || damaged_items(&of.disk.store, &Space::ALL).next().is_some();
-            has_damage && !self.own_report(*disk).is_some_and(|report| report.is_damaged)
-                || has_spread && of.is_disk_lost
+            let heard = self.node_of(reader).and_then(|node| DiskReport::heard_by(node, of.id));
+            let reports = [self.own_report(*disk), heard];
+            let is_counted = reports.iter().all(|said| said.is_some_and(|said| said.is_damaged));
+            has_damage && !is_counted || has_spread && of.is_disk_lost
         };
         self.unremoved().iter().filter(is_damaged).collect()
     }
