@@ -63,15 +63,14 @@ impl World {
         if let Some(
             StoreEvent::ChunkRead(_, Err(ReadError::Corrupt)) | StoreEvent::PieceRead(_, Err(ReadError::Corrupt)),
         ) = event
+            && let Some(id) = read
         {
-            for piece in (of.disk.store.pieces()).filter(|piece| piece.is_damaged && Some(piece.header.id) == read) {
-                of.disk.findings.note_failed_read(Item::Piece(piece.id()));
-            }
+            of.disk.findings.note_failed_read(Item::Piece(id));
         }
         for (_, partition, id) in of.disk.dropping.extract_if(.., |(of, ..)| *of == token) {
             self.rules.budgets.holdings.note_dropped_piece(partition, id);
         }
-        if let Some(chunk) = read.and_then(|id| monitor.chunks.by_id.get_mut(&id)) {
+        if let Some(chunk) = read.and_then(|id| monitor.chunks.by_id.get_mut(&id.chunk)) {
             chunk.had_read_error |= match &event {
                 Some(StoreEvent::ChunkRead(_, Ok(Some(_))) | StoreEvent::PieceRead(_, Ok(Some(_)))) => is_unreadable,
                 Some(StoreEvent::ChunkRead(_, Err(error)) | StoreEvent::PieceRead(_, Err(error))) => {

@@ -68,8 +68,8 @@ pub struct RecordingDisk {
     /// A partition, and how many more listings of its chunks fail. Reads of single entries succeed.
     pub(crate) index_errors: Cell<Option<(Partition, u8)>>,
     chunk_operations: Vec<ChunkToken>,
-    /// The chunk of each pending read.
-    pub(crate) pending_reads: BTreeMap<ChunkToken, ChunkId>,
+    /// The piece of each pending read. A failed read says nothing about other pieces of the same chunk.
+    pub(crate) pending_reads: BTreeMap<ChunkToken, PieceId>,
     removals: Vec<Vec<(Partition, ChunkId)>>,
     /// Chunks that the disk held when it was told to remove them, or when a fault took them.
     pub(crate) removed: BTreeSet<(Partition, ChunkId)>,
@@ -355,14 +355,14 @@ impl Storage for RecordingDisk {
 
     fn read_piece(&mut self, token: ChunkToken, range: PieceRange) {
         self.chunk_operations.push(token);
-        self.pending_reads.insert(token, range.id.chunk);
+        self.pending_reads.insert(token, range.id);
         self.history.begin(token, PieceOperation::Read(range));
         self.store.read_piece(token, range);
     }
 
     fn read_chunk(&mut self, token: ChunkToken, partition: Partition, id: ChunkId, from: u32, length: u32) {
         self.chunk_operations.push(token);
-        self.pending_reads.insert(token, id);
+        self.pending_reads.insert(token, PieceId::of_copy(partition, id));
         let range = PieceRange {
             id: PieceId::of_copy(partition, id),
             from,
