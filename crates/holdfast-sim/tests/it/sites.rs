@@ -4,10 +4,11 @@
 use bytes::Bytes;
 use holdfast_core::layout::{Layout, Member, ZoneSettings};
 use holdfast_core::node::Input;
+use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{ChunkId, PartId};
 use holdfast_core::types::quorum::ZoneRule;
-use holdfast_core::wire::request::{Answer, PutOutcome, ReadChunk, Request, WriteChunk};
+use holdfast_core::wire::request::{Answer, Get, PutOutcome, ReadChunk, Request, WantedBodies, WriteChunk};
 use holdfast_sim::uplinks::WideArea;
 
 use crate::busy_disks::BUCKET;
@@ -189,6 +190,46 @@ fn a_put_is_forwarded_to_a_far_home_once() {
         assert!(cluster.passed_ms() - begun_ms < 7 * far.round_trip_us / 2_000);
     }
     assert!(forwarded > 0);
+}
+
+/// Homes at which reads waited took a far proposer for gone before its commit could arrive, and outbid it and each other.
+#[test]
+fn strict_reads_do_not_outbid_a_far_proposer() {
+    let settings = BucketSettings {
+        strict: true,
+        sloppy: false,
+        ..BUCKET
+    };
+    let get = Get {
+        settings,
+        key: key("k"),
+        r: None,
+        bodies: WantedBodies::None,
+        version: None,
+    };
+    let mut cluster = SmallCluster::founded(layout(ZoneRule::Counted), None, |_| {});
+    register_bucket(&mut cluster, "bucket", settings);
+    cluster.spread(WideArea {
+        round_trip_us: 300_000,
+        bytes_per_s: 1 << 20,
+    });
+    cluster.pass_ms(20_000);
+    let mut answers = Vec::new();
+    for number in 0..60_u8 {
+        if number % 10 == 0 {
+            cluster.begin(1 + u128::from(number), 0, put(settings, key("k")));
+        }
+        cluster.begin(0, usize::from(number % 6), Request::Get(get.clone()));
+        cluster.pass_ms(100);
+        answers.extend(cluster.answers());
+    }
+    cluster.pass_ms(2_000);
+    answers.extend(cluster.answers());
+    let served = answers
+        .iter()
+        .filter(|it| matches!(it, Answer::Put(_) | Answer::Got(_)));
+    let outbid: u64 = cluster.nodes.iter().map(|(node, _)| node.rounds().outbid).sum();
+    assert_eq!((served.count(), outbid), (66, 0));
 }
 
 #[test]

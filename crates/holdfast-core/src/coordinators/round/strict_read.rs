@@ -17,6 +17,7 @@ use crate::replica::serve::loads::load_for_request;
 use crate::replica::serve::serve;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
+use crate::types::paxos::Ballot;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Envelope, Message, OpId, Refusal};
@@ -25,6 +26,10 @@ use crate::wire::request::{Answer, ClientRequest, ReadFault, Request, SALVAGE_RE
 
 /// After a read has waited this long for a round, this home finishes the round itself, as its proposer may be gone.
 const FINISH_AFTER_US: u64 = 200_000;
+/// The round trips that are added where members are far. A commit comes two after its prepare, and one is a margin.
+const FINISH_AFTER_ROUND_TRIPS: u64 = 3;
+/// The limit of that sum. It leaves time for a poll before another member's read is dropped.
+const FINISH_AFTER_US_MAX: u64 = 2_000_000;
 /// After waiting this long for a round, a read skips this home, which may be at fault, if the other homes suffice.
 const SKIP_OWN_AFTER_US: u64 = 1_000_000;
 /// How long another member's read may wait here for a round, in milliseconds. That member retries a dropped read.
@@ -42,6 +47,10 @@ struct StrictReadOp {
     read: Option<WaitingRead>,
     begun_us: u64,
     deadline_us: u64,
+    /// Where members are far, the ballots that this home had promised for the rounds' keys at the last poll.
+    promised: Vec<Option<Ballot>>,
+    /// When those ballots last changed, or else when the read began.
+    promised_us: u64,
 }
 
 impl CoordinatorStep<'_> {
@@ -105,6 +114,8 @@ impl CoordinatorStep<'_> {
             read: Some(read),
             begun_us: self.now().mono_us,
             deadline_us: self.now().after_ms(wait_ms),
+            promised: Vec::new(),
+            promised_us: self.now().mono_us,
         };
         self.spawned.push(Box::new(op));
     }
@@ -126,6 +137,21 @@ fn abstain(step: &mut CoordinatorStep<'_>, to: NodeId, read: &Message) {
 }
 
 impl StrictReadOp {
+    /// Whether the proposers seem to be gone. Between far members a round takes so long that homes which did not wait
+    /// for each new ballot would keep outbidding its proposer and each other (rule Z3).
+    fn are_rounds_abandoned(&mut self, step: &CoordinatorStep<'_>) -> bool {
+        let now_us = step.now().mono_us;
+        let far_us = step.membership().links.farthest_us(|node| step.is_up(node));
+        if far_us > 0 {
+            let promised_for = |round: &AwaitedRound| Some(step.acceptor().read_state(&round.place).ok()?.promised);
+            let promised: Vec<_> = self.rounds.iter().map(promised_for).collect();
+            if promised != self.promised {
+                (self.promised, self.promised_us) = (promised, now_us);
+            }
+        }
+        now_us - self.promised_us >= (FINISH_AFTER_US + FINISH_AFTER_ROUND_TRIPS * far_us).min(FINISH_AFTER_US_MAX)
+    }
+
     fn is_left_to_others(&self, step: &CoordinatorStep<'_>) -> bool {
         let others_suffice = |round| step.voters_of(round).is_some_and(|all| all.possible() > all.needed());
         matches!(self.read, Some(WaitingRead::Own(..)))
@@ -166,7 +192,7 @@ impl Operation<CoordinatorLayer> for StrictReadOp {
         let fault = self.rounds.first().and_then(|round| self.fault(step, round));
         if fault.is_none() && !self.rounds.is_empty() && !self.is_left_to_others(step) {
             let waited_us = step.now().mono_us - self.begun_us;
-            if waited_us >= FINISH_AFTER_US {
+            if self.are_rounds_abandoned(step) {
                 self.rounds.iter().for_each(|round| step.finish_round(&round.place));
             }
             return Progress::Until(step.now().after_us(poll_after_us(waited_us)).min(self.deadline_us));
