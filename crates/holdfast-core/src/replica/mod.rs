@@ -104,8 +104,9 @@ impl Replica {
             loads: Loads::default(),
             checks: SelfChecks::default(),
             // Operation ids must differ between process runs, so that a late reply to an earlier run finds no
-            // operation. The run's id is included because a new disk counts its starts anew.
-            last_op: OpId((identity.boot & 0xff) << 56 | (run & 0xffff) << 40),
+            // operation. The run's id is included because a new disk counts its starts anew. Sixteen bits of it
+            // would repeat too often, so the count also begins at a random point in the lower half of its 40 bits.
+            last_op: OpId((identity.boot & 0xff) << 56 | (run & 0xffff) << 40 | run >> 25),
         })
     }
 

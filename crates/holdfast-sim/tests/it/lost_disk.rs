@@ -8,7 +8,7 @@ use holdfast_core::types::member::facts::Trust;
 use holdfast_core::wire::request::{Answer, Get, ReadFault, Request, Upload, UploadStep, WantedBodies};
 use holdfast_store::MemoryStore;
 
-use crate::one_key::{four_nodes, must_put, value};
+use crate::one_key::{four_nodes, must_put, roles, value};
 use crate::small_cluster::{self as small, SmallCluster, key, must_hold, node_at, settings};
 
 /// Three message lives, and time to compare.
@@ -366,4 +366,22 @@ fn facts_of_a_lost_disk_that_others_pass_on_are_superseded() {
         }
         is_believed_after_a_wipe(cluster, b, a)
     });
+}
+
+/// Each new disk begins with the same boot number, and here the ids of the runs agree in their low bits too. A home
+/// ignores a forwarded write if it remembers the id of its operation.
+#[test]
+fn a_node_on_a_new_disk_repeats_no_id_of_an_operation() {
+    let mut cluster = SmallCluster::configured(4, None, |config| config.fresh_actor.0 <<= 32);
+    let [.., outsider] = roles();
+    for disk in 0..2 {
+        cluster.wipe(outsider, true);
+        cluster.pass_ms(FILLED_MS);
+        for write in 0..20 {
+            let began_ms = cluster.passed_ms();
+            let answer = cluster.ask_as(100 * disk + write + 1, outsider, put("k"));
+            assert!(matches!(answer, Answer::Put(_)), "disk {disk}: {answer:?}");
+            assert_eq!(cluster.passed_ms(), began_ms, "disk {disk}: the first home answers");
+        }
+    }
 }
