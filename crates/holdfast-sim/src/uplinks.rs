@@ -171,8 +171,9 @@ impl Uplinks {
     }
 
     pub fn withdraw(&mut self, from: usize, to: usize, op: OpId) {
+        let of_op = [Some(Transfer::Piece(op)), Some(Transfer::Record(op))];
         for uplink in self.uplinks.values_mut() {
-            (uplink.waiting).retain(|it| (it.from, it.to, it.transfer) != (from, to, Some(Transfer::Piece(op))));
+            (uplink.waiting).retain(|it| (it.from, it.to) != (from, to) || !of_op.contains(&it.transfer));
         }
     }
 

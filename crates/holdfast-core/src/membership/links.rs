@@ -143,7 +143,14 @@ impl Links {
         }
     }
 
-    /// Forgets an operation that has ended. Returns the members to which its pieces may still be queued.
+    /// Has the end of an operation withdraw its records, too, from the links on which they may wait for long.
+    pub(crate) fn note_superseded(&mut self, op: OpId, now_us: u64) {
+        let is_slow = |node: &&NodeId| self.far_us(**node) > 0 || self.is_busy(**node, now_us);
+        let slow: Vec<_> = self.links.keys().filter(is_slow).map(|node| (op, *node)).collect();
+        self.unconfirmed.extend(slow);
+    }
+
+    /// Forgets an operation that has ended. Returns the members to which its transfers may still be queued.
     pub(crate) fn end_operation(&mut self, op: OpId) -> Vec<NodeId> {
         let of_op = (op, NodeId(u64::MIN))..=(op, NodeId(u64::MAX));
         let unconfirmed = self.unconfirmed.extract_if(of_op, |_| true);

@@ -232,6 +232,7 @@ impl NodeDispatch<'_> {
                 running.waiting.push_front(event);
                 break;
             }
+            let is_new_layout = matches!(event, OperationEvent::LayoutChanged);
             match running.op.handle(&mut self.step, event) {
                 Progress::Done => {
                     self.withdraw(id, running.op.straggling_bytes().is_some());
@@ -241,6 +242,11 @@ impl NodeDispatch<'_> {
                 Progress::Unchanged => {}
             }
             if running.op.id() != id {
+                if is_new_layout {
+                    // The operation has begun anew, and must not queue behind its records of the old layout (rule Z1).
+                    let io = self.step.io_mut();
+                    io.membership.links.note_superseded(id, io.now.mono_us);
+                }
                 self.withdraw(id, false);
                 // The operation has a new id, so drop the queued events that were addressed to its old id.
                 let is_for_all =

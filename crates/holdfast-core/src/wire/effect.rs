@@ -30,7 +30,7 @@ pub struct ClientToken(pub u64);
 pub enum Effect {
     /// Send a message to a member. It may be lost.
     Send(NodeId, Envelope),
-    /// Drop the pieces that this operation has queued for a member (rule Z1).
+    /// Drop the pieces and records that this operation has queued for a member (rule Z1).
     Withdraw {
         to: NodeId,
         op: OpId,

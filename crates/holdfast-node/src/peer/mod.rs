@@ -455,7 +455,7 @@ impl PeerConnections {
         }
     }
 
-    /// Drops the pieces that an operation has queued for a member. Returns whether there were any.
+    /// Drops the pieces and records that an operation has queued for a member. Returns whether there were any.
     #[must_use]
     pub fn withdraw(&self, to: NodeId, op: OpId) -> bool {
         self.shared.peer(to).is_some_and(|peer| peer.outbox.withdraw(op) > 0)

@@ -257,13 +257,20 @@ impl PeerOutbox {
         SendOutcome::Queued
     }
 
-    /// Drops an operation's pieces that are still in the queues of large messages, and returns their number.
+    /// Drops an operation's records and large pieces that are still queued, and returns their number.
     pub fn withdraw(&self, op: OpId) -> usize {
         let mut withdrawn = 0;
-        for queue in &mut self.queues.lock().bulk {
-            let count_before = queue.messages.len();
-            queue.messages.retain(|message| message.holder() != Some(op));
-            withdrawn += count_before - queue.messages.len();
+        let Queues { small, bulk, .. } = &mut *self.queues.lock();
+        for queue in bulk.iter_mut().chain([small]) {
+            queue.messages.retain(|message| {
+                let is_record = message.ticket.is_some_and(|it| it.transfer == Transfer::Record(op));
+                let is_meant = is_record || message.holder() == Some(op);
+                if is_meant {
+                    queue.bytes -= message.cost();
+                    withdrawn += 1;
+                }
+                !is_meant
+            });
         }
         withdrawn
     }
@@ -433,6 +440,26 @@ mod tests {
             order.extend(outbox.take_bulk().await.holder().map(|op| op.0));
         }
         assert_eq!(order, [4, 0, 6, 7, 8, 9, 1, 10, 11, 12, 13, 2, 14, 15, 3]);
+    }
+
+    #[test]
+    fn a_withdrawn_record_frees_its_room() {
+        let outbox = PeerOutbox::new(1024, 1024);
+        outbox.open();
+        let record = |op| OutgoingMessage {
+            ticket: Some(Ticket {
+                transfer: Transfer::Record(OpId(op)),
+                class: DiskClass::Client,
+                queued: std::time::Instant::now(),
+                is_held: false,
+                body_ms: None,
+            }),
+            ..message(300)
+        };
+        let outcomes = [1, 2, 3].map(|op| outbox.push(record(op)));
+        assert_eq!(outcomes, [SendOutcome::Queued, SendOutcome::Queued, SendOutcome::Full]);
+        assert_eq!(outbox.withdraw(OpId(1)), 1);
+        assert_eq!(outbox.push(record(3)), SendOutcome::Queued);
     }
 
     #[tokio::test]

@@ -5,13 +5,15 @@ use bytes::Bytes;
 use holdfast_core::layout::{Layout, Member, ZoneSettings};
 use holdfast_core::node::Input;
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{ChunkId, PartId};
 use holdfast_core::types::quorum::ZoneRule;
-use holdfast_core::wire::request::{Answer, Get, PutOutcome, ReadChunk, Request, WantedBodies, WriteChunk};
+use holdfast_core::wire::request::{Answer, Get, PutOutcome, PutValue, ReadChunk, Request, WantedBodies, WriteChunk};
 use holdfast_sim::uplinks::WideArea;
 
 use crate::busy_disks::BUCKET;
+use crate::members::wait_minutes;
 use crate::one_key::register_bucket;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, must_hold, node_at, put};
 
@@ -190,6 +192,28 @@ fn a_put_is_forwarded_to_a_far_home_once() {
         assert!(cluster.passed_ms() - begun_ms < 7 * far.round_trip_us / 2_000);
     }
     assert!(forwarded > 0);
+}
+
+/// Each new layout made a put send its record again, behind the earlier messages, whose answers no longer counted.
+#[test]
+fn puts_do_not_queue_behind_their_writes_of_an_older_layout() {
+    let (mut cluster, ()) = copies();
+    cluster.deadline_ms = 5_000;
+    for number in 0..24_u128 {
+        let mut request = put(BUCKET, key(&number.to_string()));
+        if let Request::Put(put) = &mut request
+            && let PutValue::Object { body, .. } = &mut put.value
+        {
+            *body = StoredBody::Inline(Bytes::from_static(&[7; 30_000]));
+        }
+        cluster.begin(number + 100, 0, request);
+    }
+    for minutes in 2..5 {
+        cluster.change(0, wait_minutes(minutes)).expect("a change");
+    }
+    cluster.pass_ms(6_000);
+    let answers = cluster.answers();
+    assert_eq!(answers.iter().filter(|it| matches!(it, Answer::Put(_))).count(), 24);
 }
 
 /// Homes at which reads waited took a far proposer for gone before its commit could arrive, and outbid it and each other.
