@@ -33,6 +33,8 @@ pub(crate) struct ForwardAttempt {
     untried: usize,
     /// Whether the home that was tried last has refused the write.
     was_refused: bool,
+    /// How many times a home has refused the write without changing anything.
+    refusals: usize,
     /// How many complete laps through all homes precede the current one.
     laps: u32,
     /// How often the write was forwarded. Once it was, an error can no longer promise that nothing has changed.
@@ -57,6 +59,7 @@ impl ForwardAttempt {
         Self {
             untried: candidates.len(),
             was_refused: false,
+            refusals: 0,
             laps: 0,
             candidates,
             current: None,
@@ -140,6 +143,7 @@ impl ForwardAttempt {
     /// Records that the current home refused the write and stored nothing, so the next home has nothing to supersede.
     pub(crate) fn refused(&mut self) {
         (self.granted_up_to, self.was_refused) = (self.granted_before, true);
+        self.refusals += 1;
     }
 
     /// Whether the current home's refusal is final (rule D7). If another home would likely repeat it, and might outlast the
@@ -152,7 +156,8 @@ impl ForwardAttempt {
         is_up: impl Fn(NodeId) -> bool,
     ) -> bool {
         let is_likely_repeated = match fault {
-            WriteFault::NoSuchUpload => true,
+            // A single home may have missed the object of a repeated completion, or be unable to read it.
+            WriteFault::NoSuchUpload => self.refusals > 1,
             // A whole read has a gap (rule V8), and the forwarding node misses the same members.
             WriteFault::Unavailable {
                 needed: 1,
@@ -167,6 +172,10 @@ impl ForwardAttempt {
         };
         // An attempt that succeeds takes about twice as long as one that is refused, because it also accepts and commits.
         is_likely_repeated && now.mono_us + 2 * now.mono_us.saturating_sub(self.asked_us) > self.deadline_us
+    }
+
+    pub(crate) const fn refusals(&self) -> usize {
+        self.refusals
     }
 
     pub(crate) const fn was_refused(&self) -> bool {

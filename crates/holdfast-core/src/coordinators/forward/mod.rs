@@ -35,8 +35,6 @@ pub(crate) struct ForwardOp {
     attempt: ForwardAttempt,
     /// Whether this node may coordinate the forwarded write itself if no home does.
     may_stand_in: bool,
-    /// How many times a home has refused the forwarded write without changing anything.
-    refusals: usize,
     /// The stamp of the layout in which the key's homes were looked up.
     stamp: LayoutStamp,
 }
@@ -60,7 +58,6 @@ impl ForwardOp {
             may_stand_in: may_stand_in(&request) || matches!(&request.what, Request::Put(put) if put.needs_round()),
             request,
             content_ms,
-            refusals: 0,
             stamp: step.layout().stamp(),
         }
     }
@@ -233,14 +230,13 @@ impl Operation<CoordinatorLayer> for ForwardOp {
             _ => {}
         }
         self.attempt.refused();
-        self.refusals += 1;
         // No layout reopens an upload or brings old settings back, so the homes are not all asked again. Those that are
         // left are still asked, because one of them may hold the object of a repeated request.
         if !matches!(fault, WriteFault::NoSuchUpload | WriteFault::SettingsChanged) && self.begins_again(step) {
             return Progress::Done;
         }
         // The refusing home has changed nothing, but an earlier home that never answered may have.
-        let may_have_begun = self.attempt.asked() > self.refusals;
+        let may_have_begun = self.attempt.asked() > self.attempt.refusals();
         if (self.attempt).is_final_refusal(step.now(), &self.request.what, &fault, |node| step.is_up(node)) {
             return self.fail(step, may_have_begun, fault);
         }
