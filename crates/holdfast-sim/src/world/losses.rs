@@ -178,8 +178,9 @@ impl World {
             let has_damage =
                 of.disk.store.has_damaged_table || damaged_items(&of.disk.store, &Space::ALL).next().is_some();
             let heard = self.node_of(reader).and_then(|node| DiskReport::heard_by(node, of.id));
-            let reports = [self.own_report(*disk), heard];
-            let is_counted = reports.iter().all(|said| said.is_some_and(|said| said.is_damaged));
+            let [is_reported, is_heard] =
+                [self.own_report(*disk), heard].map(|said| said.is_some_and(|said| said.is_damaged));
+            let is_counted = is_reported && (is_heard || self.lost_to(reader).has(*disk));
             has_damage && !is_counted || has_spread && of.is_disk_lost
         };
         self.unremoved().iter().filter(is_damaged).collect()

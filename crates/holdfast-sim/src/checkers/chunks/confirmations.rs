@@ -180,6 +180,7 @@ impl World {
     /// Checks a member that acknowledges the write of a piece.
     fn find_unstored(&self, member: usize, id: PieceId, is_hinted: bool, request: &Arrivals) -> Option<String> {
         let disk = &self.members[member].disk;
+        request.unacknowledged.update(|count| count.saturating_sub(1));
         if !disk.history.has_verified_since(id, request.arrived_us) && self.flaw_of(member, id).is_some() {
             return Some(format!("n{member} acknowledges {}, which it has not stored", name(id)));
         }
@@ -193,7 +194,13 @@ impl World {
         // On a slow disk, the homes may confirm a stray before its write is acknowledged. If the removal of its row is
         // synced, the row was, too. An unsynced row then belongs to a later arrival, which gets a reply of its own.
         let row = row_of_chunk((id.partition, id.chunk));
-        let is_delivered = disk.history.has_delisted_durably(&disk.store, &row, request.last_write);
+        let is_last_reply = request.unacknowledged.get() == 0;
+        let since = if is_last_reply {
+            request.latest_write
+        } else {
+            request.last_write
+        };
+        let is_delivered = disk.history.has_delisted_durably(&disk.store, &row, since);
         (needs_row && !is_delivered && self.is_listed_unsynced(member, (id.partition, id.chunk))).then(|| {
             format!(
                 "n{member} acknowledges {} before its hint or its row of the worklist is synced",

@@ -118,7 +118,7 @@ impl World {
     }
 
     /// The members that the reader holds down, or that are removed. The budget counts further losses.
-    fn lost_to(&self, reader: usize) -> MachineSet {
+    pub(crate) fn lost_to(&self, reader: usize) -> MachineSet {
         let (unremoved, node) = (self.unremoved(), self.node_of(reader));
         let is_away =
             |id: NodeId| node.is_some_and(|node| !node.is_up(id)) && !self.layout.is_spare_or_drained_spare(id);

@@ -5,6 +5,7 @@
 //! arrivals of its request. A request may arrive several times, and one arrival that could be served excuses the reply.
 //! The reply's header has the layout and the time in which the request was served, which may be after a load.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use holdfast_core::layout::LayoutStamp;
@@ -127,6 +128,10 @@ pub struct Arrivals {
     pub arrived_us: u64,
     /// The last batch that the disk had written by then.
     pub last_write: WriteSeq,
+    /// The same for its latest arrival.
+    pub latest_write: WriteSeq,
+    /// How many arrivals of a piece have not been acknowledged.
+    pub unacknowledged: Cell<u32>,
     /// The stamps of the arrivals that were not older than the member's layout.
     pub stamps: Vec<LayoutStamp>,
     /// The different forms in which it has arrived, if a checker needs them to judge the reply.
@@ -243,9 +248,12 @@ impl World {
         let may_outlast_layout = self.may_outlast_layout(member, message);
         let (key, requests) = ((asker, op, exchange), &mut self.rules.claims.requests[member]);
         requests.arriving = Some((key, [expiry_ms, commit_deadline_ms(message)]));
+        let last_write = self.members[member].disk.store.last_write();
         let request = requests.by_sender.entry(key).or_insert_with(|| Arrivals {
             arrived_us: self.now_us,
-            last_write: self.members[member].disk.store.last_write(),
+            last_write,
+            latest_write: last_write,
+            unacknowledged: Cell::new(0),
             stamps: Vec::new(),
             messages: Vec::new(),
             unconfirmable: unconfirmable.unwrap_or_default(),
@@ -259,6 +267,8 @@ impl World {
         if is_needed && !request.messages.contains(message) {
             request.messages.push(message.clone());
         }
+        request.latest_write = last_write;
+        *request.unacknowledged.get_mut() += 1;
         request.sound_in = sound_in.or(request.sound_in);
         request.may_outlast_layout |= may_outlast_layout;
     }
