@@ -138,6 +138,7 @@ pub(crate) const fn answer_wait_ms(request: &Request) -> u64 {
 pub(crate) const fn turn_of(request: &Request, op: OpId) -> u64 {
     match request {
         Request::Put(put) if put.needs_round() => 0,
+        Request::Upload(upload) if upload.needs_round() => 0,
         _ => op.0,
     }
 }

@@ -4,23 +4,28 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use holdfast_core::chord::Hop;
 use holdfast_core::config::MESSAGE_LIFE_MS;
+use holdfast_core::gateway::{Gateway, GatewayEffect, GatewayInput};
 use holdfast_core::layout::{LayoutEdit, LayoutSettings};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::garbage::GcRequest;
-use holdfast_core::types::ids::{PartId, UploadId};
+use holdfast_core::types::ids::{PartId, Partition, RequestId, UploadId};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::storage::{Space, Storage};
+use holdfast_core::types::time::Now;
+use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::format::rows::decode_upload;
-use holdfast_core::wire::message::Message;
+use holdfast_core::wire::message::{Envelope, Message, MessageHeader, OpId};
 use holdfast_core::wire::request::{
-    Answer, PutValue, Request, Upload, UploadPart, UploadState, UploadStep, WriteChunk, WriteFault,
+    Answer, ClientRequest, PutValue, Request, Upload, UploadPart, UploadState, UploadStep, WriteChunk, WriteFault,
 };
+use holdfast_core::wire::route_reply::{KeyRoute, RouteReply};
 
 use crate::members::{MINUTE_MS, edits};
 use crate::one_key::{acknowledged, chunk, damage, four_nodes, has_chunk, must_put, place, read, roles, row_of, value};
-use crate::small_cluster::{SmallCluster, chunked_value, key, must_hold, node_at, settings};
+use crate::small_cluster::{CLUSTER, SmallCluster, chunked_value, key, must_hold, node_at, settings};
 
 const UPLOAD: UploadId = UploadId(77);
 
@@ -149,6 +154,60 @@ fn a_refused_completion_goes_to_no_further_home_when_time_is_short() {
         let answer = cluster.ask(other, completion());
         matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::NoSuchUpload)
     });
+}
+
+/// A gateway sent completions and aborts to the homes in turn. Their rounds competed with those of the first home, and
+/// between distant sites both kept outbidding each other until the deadline (rule C1).
+#[test]
+fn a_gateway_sends_the_round_of_an_upload_to_the_first_home() {
+    let now = Now { wall_ms: 0, mono_us: 0 };
+    let homes = [0, 1, 2].map(|at| (node_at(at), String::from("host:1")));
+    let (mut gateway, mut effects) = (Gateway::new(now, CLUSTER, 1, &homes), Vec::new());
+    for (home, _) in &homes {
+        gateway.handle(now, GatewayInput::PeerUp(*home), &mut effects);
+    }
+    let route = RouteReply {
+        hop: Hop::Owners(Vec::new()),
+        addresses: homes.to_vec(),
+        key_route: Some(KeyRoute {
+            partition_bits: 0,
+            partition: Partition(0),
+            members: 3,
+            nodes: (0..3).map(node_at).collect(),
+        }),
+    };
+    let (header, message) = (MessageHeader::default(), Message::FindReply { op: OpId(0), route });
+    gateway.handle(
+        now,
+        GatewayInput::Peer(node_at(0), Envelope { header, message }),
+        &mut effects,
+    );
+    let Request::Upload(completion) = completion() else {
+        unreachable!()
+    };
+    for step in [completion.step, UploadStep::Abort { id: UPLOAD }] {
+        for (strict, expected) in [(false, 3), (true, 1)] {
+            effects.clear();
+            let request = ClientRequest {
+                request: RequestId(1),
+                deadline_ms: 5_000,
+                what: upload(BucketSettings { strict, ..settings(2) }, step.clone()),
+            };
+            for token in 0..3 {
+                gateway.handle(
+                    now,
+                    GatewayInput::Client(ClientToken(token), request.clone()),
+                    &mut effects,
+                );
+            }
+            for at in 0..3 {
+                let is_asked = effects
+                    .iter()
+                    .any(|it| matches!(it, GatewayEffect::Send(to, _) if *to == node_at(at)));
+                assert_eq!(is_asked, at < expected, "home {at}, strict: {strict}");
+            }
+        }
+    }
 }
 
 /// The row of a completed upload was damaged, and a home that had missed the completion replaced it with its own. Two of
