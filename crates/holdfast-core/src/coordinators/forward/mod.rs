@@ -230,13 +230,17 @@ impl Operation<CoordinatorLayer> for ForwardOp {
             _ => {}
         }
         self.attempt.refused();
-        // No layout reopens an upload or brings old settings back, so the homes are not all asked again. Those that are
-        // left are still asked, because one of them may hold the object of a repeated request.
-        if !matches!(fault, WriteFault::NoSuchUpload | WriteFault::SettingsChanged) && self.begins_again(step) {
-            return Progress::Done;
-        }
         // The refusing home has changed nothing, but an earlier home that never answered may have.
         let may_have_begun = self.attempt.asked() > self.attempt.refusals();
+        // Old settings never come back, so only the front end can help, by reading the bucket again (rule V4).
+        if fault == WriteFault::SettingsChanged {
+            return self.fail(step, may_have_begun, fault);
+        }
+        // No layout reopens an upload, so the homes are not all asked again. Those that are left are still asked, because
+        // one of them may hold the object of a repeated completion.
+        if fault != WriteFault::NoSuchUpload && self.begins_again(step) {
+            return Progress::Done;
+        }
         if (self.attempt).is_final_refusal(step.now(), &self.request.what, &fault, |node| step.is_up(node)) {
             return self.fail(step, may_have_begun, fault);
         }

@@ -5,7 +5,7 @@ use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::{Answer, Put, PutValue, Request, WriteFault};
+use holdfast_core::wire::request::{Answer, Put, PutValue, Request, StateChange, WriteError, WriteFault};
 
 use crate::members::edits;
 use crate::one_key::{bucket, four_nodes, must_put, put_without, register, value};
@@ -154,24 +154,24 @@ fn a_write_with_old_settings_does_not_destroy_the_null_version() {
     }
 }
 
-/// After each change of the layout the forwarding node asked all homes again, so the put timed out.
+/// The forwarding node asked one home after the other, and all of them again after a change of the layout. Between distant
+/// sites the put timed out.
 #[test]
-fn changes_of_the_layout_do_not_delay_the_refusal_of_old_settings() {
+fn the_first_refusal_of_old_settings_is_final() {
     must_hold(four_nodes(None), |cluster, [a, _, _, other]| {
         enable_versioning(cluster);
         cluster.delay(|_, _, message| matches!(message, Message::ForwardReply { .. }));
         cluster.begin(7, other, Request::Put(value("stale")));
-        for round in 1..=3 {
-            let settings = LayoutSettings {
-                move_bytes_per_s: round << 20,
-                ..cluster.nodes[a].0.layout().settings()
-            };
-            cluster.change(a, edits(&[LayoutEdit::Tune(settings)])).expect("chosen");
-            cluster.pass_ms(500);
-            let (from, to, refusal) = cluster.delayed.pop().expect("a home has answered");
-            cluster.deliver(to, vec![(node_at(from), refusal)]);
-        }
-        matches!(&cluster.answers()[..], [Answer::WriteFailed(error)] if error.fault == WriteFault::SettingsChanged)
+        let settings = LayoutSettings {
+            move_bytes_per_s: 1 << 20,
+            ..cluster.nodes[a].0.layout().settings()
+        };
+        cluster.change(a, edits(&[LayoutEdit::Tune(settings)])).expect("chosen");
+        cluster.pass_ms(500);
+        let (from, to, refusal) = cluster.delayed.pop().expect("a home has answered");
+        cluster.deliver(to, vec![(node_at(from), refusal)]);
+        let (state, fault) = (StateChange::Unchanged, WriteFault::SettingsChanged);
+        cluster.answers() == [Answer::WriteFailed(WriteError { state, fault })]
     });
 }
 
