@@ -393,6 +393,10 @@ impl MakePieceOp {
             body.bytes.len() == body.piece.length(header.length, step.config().block_bytes) as usize,
             "rule E4: a new piece has the length that its code gives it"
         );
+        // The sources were read before the chunk was collected. Only the sweep would find this piece (rule D10).
+        if step.chunks().pieces().making.is_collected(self.wanted.id) {
+            return self.finish(step, MakeOutcome::Refused(Refusal::Overloaded));
+        }
         self.stage = Stage::Writing(body.checksums.of_chunk.digest());
         note_if_stray(step, &header, body.piece);
         step.chunks_mut().write_piece(ChunkWaiter::Own(self.id), header, body);

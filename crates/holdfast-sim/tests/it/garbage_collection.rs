@@ -7,16 +7,18 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use holdfast_core::bodies::placement::chunk_partition;
 use holdfast_core::config::LIVES_KEPT;
 use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::garbage::{GcBlocker, GcRequest};
-use holdfast_core::types::ids::{PartId, SYSTEM_BUCKET};
+use holdfast_core::types::ids::{ChunkId, PartId, SYSTEM_BUCKET};
 use holdfast_core::types::invariant::DeletionCheck;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies, WriteChunk};
+use holdfast_core::wire::piece_message::PieceReply;
+use holdfast_core::wire::request::{Answer, Get, Put, PutValue, ReadChunk, Request, WantedBodies, WriteChunk};
 
 use crate::members::MINUTE_MS;
 use crate::one_key::{
@@ -436,4 +438,61 @@ fn the_sweep_frees_a_chunk_whose_notes_were_lost_with_their_disks() {
     (0..3).for_each(|at| cluster.restart(at));
     cluster.pass_ms(2 * FORGOTTEN_MS);
     assert!((0..3).all(|at| !has_chunk(&cluster, at)));
+}
+
+/// A repair or a move may read its source until the chunk is removed, so the gate does not outlast its bytes.
+#[test]
+fn a_piece_that_is_fetched_while_its_chunk_is_collected_is_not_stored() {
+    let mut cluster = with_bucket(3, None);
+    let id = ChunkId {
+        part: PartId(7),
+        index: 0,
+    };
+    let partition = chunk_partition(&cluster.layout, id);
+    let write = WriteChunk {
+        settings: settings(3),
+        owner: key("k"),
+        id,
+        commit_deadline_ms: u64::MAX,
+        body: Bytes::from_static(b"!"),
+    };
+    assert_eq!(cluster.ask(0, Request::WriteChunk(write)), Answer::ChunkWritten);
+    put_chunked(&mut cluster, 3);
+    delete(&mut cluster, 0, 3);
+    let is_removal = |sent: &Message| {
+        matches!(
+            sent,
+            Message::GcRequest {
+                ask: GcRequest::Remove(_),
+                ..
+            }
+        )
+    };
+    let has_bytes = |sent: &Message| matches!(sent, Message::PieceReply { reply, .. } if matches!(**reply, PieceReply::Read { result: Ok(_), .. }));
+    cluster.delay(move |_, _, sent| is_removal(sent) || has_bytes(sent));
+    cluster.free_space(1);
+    let home = (0..600).find_map(|_| {
+        cluster.pass_ms(1_000);
+        cluster.delayed.first().map(|(_, to, _)| *to)
+    });
+    let home = home.expect("a removal is on its way");
+    assert!(cluster.nodes[home].1.corrupt_chunk(partition, id));
+    let read = ReadChunk {
+        settings: settings(3),
+        id,
+        from: 0,
+        length: 1,
+        chunk_length: Some(1),
+    };
+    cluster.begin(3, home, Request::ReadChunk(read));
+    cluster.pass_ms(1_000);
+    assert!(cluster.delayed.iter().any(|(.., sent)| has_bytes(&sent.message)));
+    cluster.delay(move |_, _, sent| has_bytes(sent));
+    cluster.deliver_delayed();
+    cluster.pass_ms(100);
+    let is_gone = |cluster: &SmallCluster| cluster.nodes.iter().all(|(_, store)| store.pieces().next().is_none());
+    assert!(is_gone(&cluster), "the chunk is collected");
+    cluster.end_delays();
+    cluster.pass_ms(1_000);
+    assert!(is_gone(&cluster), "the chunk has come back");
 }

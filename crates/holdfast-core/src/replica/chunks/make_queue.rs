@@ -80,6 +80,8 @@ pub(crate) struct MakeQueue {
     askers: BTreeMap<PieceId, BTreeSet<(NodeId, OpId)>>,
     /// The waiting or begun pieces whose chunk has changed on this disk since they were asked for.
     changed: BTreeSet<PieceId>,
+    /// The waiting or begun pieces whose chunk has been collected as garbage since they were asked for.
+    collected: BTreeSet<PieceId>,
     lanes: [LaneState; 2],
 }
 
@@ -93,11 +95,23 @@ impl MakeQueue {
         self.askers.get_mut(&id).map(|askers| askers.insert(asker)).is_some()
     }
 
+    fn asked_of(&self, partition: Partition, chunk: ChunkId) -> Vec<PieceId> {
+        let asked = self.askers.range(PieceId::of_copy(partition, chunk)..);
+        asked.map(|(id, _)| *id).take_while(|id| id.chunk == chunk).collect()
+    }
+
     /// Notes that a piece of a chunk has been written to this disk or removed from it.
     pub(super) fn note_change(&mut self, partition: Partition, chunk: ChunkId) {
-        let asked = self.askers.range(PieceId::of_copy(partition, chunk)..);
-        let of_chunk = asked.map(|(id, _)| *id).take_while(|id| id.chunk == chunk);
-        self.changed.extend(of_chunk);
+        self.changed.extend(self.asked_of(partition, chunk));
+    }
+
+    /// Notes that this disk begins to remove a chunk as garbage.
+    pub(super) fn note_collected(&mut self, partition: Partition, chunk: ChunkId) {
+        self.collected.extend(self.asked_of(partition, chunk));
+    }
+
+    pub(crate) fn is_collected(&self, id: PieceId) -> bool {
+        self.collected.contains(&id)
     }
 
     pub(crate) fn has_changed(&self, id: PieceId) -> bool {
@@ -143,6 +157,7 @@ impl MakeQueue {
         self.end_reading(lane, id);
         self.lanes[lane as usize].begun.remove(&id);
         self.changed.remove(&id);
+        self.collected.remove(&id);
         self.askers.remove(&id).unwrap_or_default()
     }
 }

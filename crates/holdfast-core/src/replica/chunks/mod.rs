@@ -136,8 +136,11 @@ impl Chunks<'_> {
         self.io_mut().storage.write_piece(token, header, body);
     }
 
-    /// Removes all pieces of these chunks from this disk.
+    /// Removes all pieces of these chunks, which are garbage, from this disk.
     pub(crate) fn remove(&mut self, waiter: ChunkWaiter, chunks: Vec<(Partition, ChunkId)>) {
+        for (partition, id) in &chunks {
+            self.state.pieces.making.note_collected(*partition, *id);
+        }
         let pieces = chunks.iter().map(|(partition, id)| (*partition, *id, None));
         let token = self.begin_change(waiter, pieces.collect(), None);
         self.io_mut().storage.remove_chunks(token, chunks);
