@@ -218,10 +218,6 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         };
         match fault {
             WriteFault::Unmet(_) => return self.fail(step, false, fault),
-            // A majority has shown that the upload is not open, so a silent home must not delay the answer.
-            WriteFault::NoSuchUpload if self.request.what.is_strict_abort() => {
-                return self.fail(step, self.attempt.asked() > 1, fault);
-            }
             // Fail at once, because every other home would refuse the write for the same reason.
             WriteFault::RequestIdReused
             | WriteFault::NeedsUpgrade

@@ -9,6 +9,7 @@ use holdfast_core::config::MESSAGE_LIFE_MS;
 use holdfast_core::gateway::{Gateway, GatewayEffect, GatewayInput};
 use holdfast_core::layout::{LayoutEdit, LayoutSettings};
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::condition::{Etags, WriteCondition};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::garbage::GcRequest;
 use holdfast_core::types::ids::{PartId, Partition, RequestId, UploadId};
@@ -19,7 +20,7 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::format::rows::decode_upload;
 use holdfast_core::wire::message::{Envelope, Message, MessageHeader, OpId};
 use holdfast_core::wire::request::{
-    Answer, ClientRequest, PutValue, Request, Upload, UploadPart, UploadState, UploadStep, WriteChunk, WriteFault,
+    Answer, ClientRequest, Put, PutValue, Request, Upload, UploadPart, UploadState, UploadStep, WriteChunk, WriteFault,
 };
 use holdfast_core::wire::route_reply::{KeyRoute, RouteReply};
 
@@ -154,6 +155,49 @@ fn a_refused_completion_goes_to_no_further_home_when_time_is_short() {
         let answer = cluster.ask(other, completion());
         matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::NoSuchUpload)
     });
+}
+
+/// A round had refused the completion of a closed upload, and each further home ran one more round for the same answer.
+/// The first home outbid those rounds with the key's other writes, so between distant sites the request timed out.
+#[test]
+fn a_completion_that_a_round_has_refused_goes_to_no_further_home() {
+    // A single home that is read may have missed the upload, so the other homes are still asked.
+    for (strict, r, expected) in [(true, 1, 1), (false, 2, 1), (false, 1, 3)] {
+        must_hold(four_nodes(None), |cluster, [a, _, _, other]| {
+            let Request::Upload(Upload { mut step, .. }) = completion() else {
+                unreachable!()
+            };
+            let settings = BucketSettings {
+                strict,
+                r,
+                ..settings(2)
+            };
+            create(cluster, a, settings);
+            acknowledged(cluster.ask(a, upload(settings, step.clone())));
+            let put = Put {
+                settings,
+                ..value("later")
+            };
+            acknowledged(cluster.ask(a, Request::Put(put)));
+            if let UploadStep::Complete { condition, .. } = &mut step {
+                *condition = Some(Box::new(WriteCondition {
+                    if_match: Some(Etags::Any),
+                    ..WriteCondition::default()
+                }));
+            }
+            cluster.delay(|_, _, message| matches!(message, Message::ForwardReply { .. }));
+            cluster.begin(7, other, upload(settings, step));
+            let mut refusals = 0;
+            cluster.pass_ms(200);
+            while let Some((from, to, refusal)) = cluster.delayed.pop() {
+                refusals += 1;
+                cluster.deliver(to, vec![(node_at(from), refusal)]);
+                cluster.pass_ms(200);
+            }
+            assert_eq!(refusals, expected, "strict: {strict}, R: {r}");
+            matches!(&cluster.answers()[..], [Answer::WriteFailed(error)] if error.fault == WriteFault::NoSuchUpload)
+        });
+    }
 }
 
 /// A gateway sent completions and aborts to the homes in turn. Their rounds competed with those of the first home, and
