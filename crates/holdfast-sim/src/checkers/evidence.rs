@@ -23,9 +23,10 @@ impl World {
             } => {
                 // A member cannot read a rotten row, although the world can.
                 let disk = &self.members[to].disk;
-                let asked = asked.iter().filter(|(place, _)| !disk.has_rotted(place));
-                let asked = asked.map(|(_, part)| *part).collect();
-                self.rules.questions.note((to, from, *op), &disk.store, &asked);
+                let readable = asked.iter().filter(|(place, _)| !disk.has_rotted(place));
+                let readable = readable.map(|(_, part)| *part).collect();
+                let (question, asked) = ((to, from, *op), asked.iter().map(|(_, part)| *part).collect());
+                self.rules.questions.note(question, &disk.store, asked, &readable);
             }
             _ => {}
         }

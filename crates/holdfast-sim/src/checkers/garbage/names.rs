@@ -21,17 +21,34 @@ use crate::judgements::Unjudged::Declined;
 /// A part, with the space and the key of a row that names it.
 type Name = (PartId, Space, Vec<u8>);
 
-/// What each disk named when a question first reached it, by member, collector and operation.
+/// The parts that are still in question, and where the disk named them when the question first reached it.
+type Question = (BTreeSet<PartId>, BTreeSet<Name>);
+
+/// The questions that have reached each disk, by member, collector and operation.
 #[derive(Default, Debug)]
-pub struct Questions(BTreeMap<(usize, usize, OpId), BTreeSet<Name>>);
+pub struct Questions(BTreeMap<(usize, usize, OpId), Question>);
 
 impl Questions {
-    pub fn note(&mut self, question: (usize, usize, OpId), disk: &MemoryStore, asked: &BTreeSet<PartId>) {
-        self.0.entry(question).or_insert_with(|| names(disk, asked));
+    /// Notes a question about the parts `asked`, of which the member can look up those in `readable`.
+    pub fn note(
+        &mut self,
+        question: (usize, usize, OpId),
+        disk: &MemoryStore,
+        asked: BTreeSet<PartId>,
+        readable: &BTreeSet<PartId>,
+    ) {
+        let first = || (asked.clone(), names(disk, readable));
+        let (open, before) = self.0.entry(question).or_insert_with(first);
+        // A piece handover asks again in the same operation, without the chunks that are no longer short (rule E7). Any
+        // other change of the question excuses nothing, because a late answer would pass for a denial of the new parts.
+        if asked.is_subset(open) {
+            before.retain(|(part, ..)| asked.contains(part));
+            *open = asked;
+        }
     }
 
     pub fn check_answer(&self, question: (usize, usize, OpId), disk: &MemoryStore, named: &[PartId]) -> Judgement {
-        let before = self
+        let (_, before) = self
             .0
             .get(&question)
             .ok_or(Declined("the question was only for committed parts"))?;
