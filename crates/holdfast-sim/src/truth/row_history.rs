@@ -58,7 +58,7 @@ impl RowHistory {
             let is_followed = match space {
                 Space::Meta => key == TICK_BOUND_KEY,
                 Space::Counts | Space::Versions | Space::HintVersions => false,
-                Space::Dead | Space::ChunkHints | Space::Strays => false,
+                Space::Dead | Space::Strays => false,
                 _ => true,
             };
             if is_followed {

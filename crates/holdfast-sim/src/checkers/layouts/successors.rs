@@ -202,12 +202,13 @@ impl World {
     }
 
     /// Whether a member has stored each of its hints anew since then. A report is computed at some moment between its
-    /// request and the sync that releases it, so it need not show those. The hints of chunks have no history.
+    /// request and the sync that releases it, so it need not show those.
     fn are_all_hints_newer(&self, member: usize, since_us: u64) -> bool {
         let disk = self.members[member].disk_view();
-        let was_absent = |key: &[u8]| (disk.values_since(Space::Hints, key, since_us)).any(|row| row == Ok(None));
-        disk.store.rows(Space::ChunkHints).next().is_none()
-            && disk.store.rows(Space::Hints).all(|(key, _)| was_absent(key))
+        [Space::Hints, Space::ChunkHints].into_iter().all(|space| {
+            let was_absent = |key: &[u8]| disk.values_since(space, key, since_us).any(|row| row == Ok(None));
+            disk.store.rows(space).all(|(key, _)| was_absent(key))
+        })
     }
 
     fn check_report(&mut self, monitor: &mut Monitor, member: usize, stamp: LayoutStamp, report: &LayoutReport) {
