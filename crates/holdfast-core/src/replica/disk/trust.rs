@@ -27,6 +27,7 @@ use crate::types::event::ClusterEvent;
 use crate::types::ids::{ActorId, BucketId, NodeId, Partition, Tick};
 use crate::types::invariant::invariant;
 use crate::types::member::facts::Trust;
+use crate::types::place::bucket_of_row;
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
 use crate::types::storage::{Batch, WriteSeq};
@@ -382,10 +383,8 @@ impl Disk<'_> {
     pub(crate) fn compared(&mut self, node: NodeId, begun_us: u64, missing: Option<BTreeSet<MissingRow>>) -> bool {
         // A comparison with a member that is refilling or unconfirmed does not count, because it may lack rows itself.
         let is_sound = self.trust_of(node) == Some(Trust::Sound);
-        // Rows also stay missing while too few sound members are up to say whether their bucket is lost (rule B8).
-        let may_stall = (self.membership().gossip.facts_of(node)).is_some_and(|facts| facts.pieces.is_damaged)
-            || self.buckets().seeks_bucket();
-        let now_us = self.now().mono_us;
+        let is_damaged = (self.membership().gossip.facts_of(node)).is_some_and(|facts| facts.pieces.is_damaged);
+        let (sought, now_us) = (self.buckets().sought(), self.now().mono_us);
         let Some(filling) = &mut self.state.trust.filling else {
             return false;
         };
@@ -399,7 +398,12 @@ impl Disk<'_> {
             return false;
         }
         let now = &filling.missing[&node];
-        let lasting_count = before.map(|before| before.intersection(now).count());
+        let lasting = before.as_ref().map(|before| before.intersection(now));
+        // Rows also stay missing while too few sound members are up to say whether their bucket is lost (rule B8). Any
+        // other row of an intact member can still be copied, and may be the one that makes the bucket known.
+        let is_sought = |(_, key): &MissingRow| bucket_of_row(key).is_some_and(|(_, id)| sought.contains(&id));
+        let may_stall = is_damaged || lasting.clone().is_some_and(|mut rows| rows.all(is_sought));
+        let lasting_count = lasting.map(Iterator::count);
         let is_copied = if let Some(count @ 1..) = lasting_count.filter(|_| may_stall) {
             filling.damaged.note_missing(node, count, now_us)
         } else {

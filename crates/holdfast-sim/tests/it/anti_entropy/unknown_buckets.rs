@@ -10,6 +10,7 @@ use holdfast_core::types::storage::Space;
 use holdfast_core::wire::effect::Notice;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::Put;
+use holdfast_store::MemoryStore;
 
 use crate::members::{MINUTE_MS, edits};
 use crate::one_key::{must_put, put_without, register_bucket, stored_at, value};
@@ -143,6 +144,26 @@ fn the_rows_of_a_lost_bucket_stay_and_hold_up_no_refill() {
     cluster.restart(a);
     cluster.pass_ms(30_000);
     assert!(holds(&cluster, a), "the rows count again once the bucket exists");
+}
+
+/// With one member away, nobody can say that a bucket is lost, so its rows make a refill stuck. But a refill also counted
+/// as stuck if it had only failed to fetch the bucket's row of the registry, for example because of a wrong clock.
+#[test]
+fn a_refill_is_stuck_on_an_unknown_bucket_only_if_it_lacks_nothing_else() {
+    for is_registered in [false, true] {
+        let (mut cluster, [a, b, c]) = cluster();
+        if is_registered {
+            register_bucket(&mut cluster, "new", with_n(3, 3));
+        }
+        must_put(&mut cluster, 1, a, put(with_n(3, 3)));
+        cluster.isolate(c);
+        cluster.delay(move |from, to, message| is_registered && informs(a, from, to, message));
+        cluster.nodes[a].1 = MemoryStore::new();
+        cluster.start_alone(a, true);
+        cluster.join(a, b);
+        let is_stuck = |cluster: &SmallCluster| cluster.nodes[a].0.refill_status().is_stuck;
+        assert_eq!(happens(&mut cluster, 5 * MINUTE_MS, is_stuck), !is_registered);
+    }
 }
 
 /// A stand-in could not readdress the hint, and a leaving home could not hand over the row, so the change never ended.
