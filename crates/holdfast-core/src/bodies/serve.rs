@@ -70,8 +70,11 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
         }
         PieceRequest::Remake(wanted) => serve_make(step, (from, op), wanted, MakeCause::Damaged),
         PieceRequest::Compared => {
-            if let Some(members) = &mut step.chunks_mut().pieces_mut().refilled_by {
-                members.insert(from);
+            let now_us = step.now().mono_us;
+            let work = step.chunks_mut().pieces_mut();
+            if work.refilled_by.as_mut().is_some_and(|members| members.insert(from)) {
+                work.last_report_us = now_us;
+                work.records_from.clear();
             }
         }
         // Anti-entropy handles reports of suspect pieces, because it decides when damage is repaired.
@@ -89,7 +92,7 @@ pub(crate) fn held_pieces(step: &ReplicaStep<'_>, partition: Partition, chunk: C
 /// Records the beginning and the end of the refill of this disk's pieces.
 ///
 /// A replaced disk answers for its rows again long before it has its pieces. It has them once the other members have
-/// compared their chunks with it.
+/// compared their chunks with it. The refill then ends with a last comparison of records (see [`awaits_records_of`]).
 pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
     let is_refilling = step.chunks().pieces().refilled_by.is_some() || step.disk().trust().is_filling();
     if !step.layout().handles_pieces() && !is_refilling {
@@ -99,7 +102,7 @@ pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
     let awaited = work
         .refilled_by
         .as_ref()
-        .and_then(|members| awaited_member(step, members));
+        .and_then(|members| awaited_member(step, members).or_else(|| awaited_member(step, &work.records_from)));
     match (&work.refilled_by, work.refill_ends_in, step.disk().trust().is_filling()) {
         (None, _, true) | (_, Some(_), true) => {
             batch.put(Space::Meta, REFILLING_KEY.to_vec(), Bytes::new());
@@ -120,6 +123,16 @@ pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
     }
     let work = step.chunks_mut().pieces_mut();
     work.refill_awaits = awaited.filter(|_| work.refilled_by.is_some());
+}
+
+/// Whether the refill has all reports, and still needs a comparison of records with this member.
+///
+/// The lost disk may have shared a record only with a stand-in, whose hint reached another home after this node had copied
+/// that home's rows. A member reports only once it has delivered such hints, so a later comparison finds the record.
+pub(crate) fn awaits_records_of(step: &ReplicaStep<'_>, member: NodeId) -> bool {
+    let work = step.chunks().pieces();
+    let has_all_reports = (work.refilled_by.as_ref()).is_some_and(|members| awaited_member(step, members).is_none());
+    has_all_reports && !work.records_from.contains(&member)
 }
 
 /// A member whose comparison the refill still needs, preferably one that is down. Such a member may hold the last copy

@@ -13,7 +13,7 @@ pub enum ComparedData {
 /// Why a comparison with a member is wanted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ComparisonReason {
-    /// This node refills its lost rows, and lacks those of the member (rule S2).
+    /// This node refills its lost rows, and may lack those of the member (rules S2, E8).
     OwnRefill,
     /// The member refills its pieces, and needs this node's report of a complete comparison (rule E8).
     MemberRefill,

@@ -8,6 +8,7 @@
 //! | R3 | the member was offered this node's rows | an attempt at all ranges, because the damage fails some repairs |
 //! | B8 | the member does not know a bucket either | all ranges, and equal registries |
 //! | E8 | the member has every chunk that this node can send | all ranges, and nothing undelivered meanwhile |
+//! | E8 | this node has the records that hints brought to the member | equal records after the last report, or damage |
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -95,6 +96,7 @@ impl AntiEntropyStep<'_> {
                 self.prove_siblings_seen(&outcome);
                 self.prove_buckets_unknown(&outcome);
                 (self.anti_entropy.lasting).rows_compared(outcome.member, outcome.begun_us);
+                self.prove_hinted_records_copied(&outcome);
                 self.prove_rows_refilled(outcome);
             }
             ComparedData::Chunks => {
@@ -135,6 +137,18 @@ impl AntiEntropyStep<'_> {
         let is_sound = self.disk().trust_of(outcome.member) == Some(Trust::Sound);
         for id in &outcome.unknown_buckets {
             self.buckets_mut().note_unknown_to(outcome.member, is_sound, *id);
+        }
+    }
+
+    /// Counts the comparison for the end of this node's refill, if it began after the last report (rule E8). Damage may keep
+    /// records unequal for ever, and its member counts against the budget itself, so an attempt at all ranges then suffices.
+    fn prove_hinted_records_copied(&mut self, outcome: &Outcome) {
+        let facts = self.membership().gossip.facts_of(outcome.member);
+        let has_damage = self.anti_entropy.is_damaged() || facts.is_some_and(|facts| facts.pieces.is_damaged);
+        let work = self.chunks_mut().pieces_mut();
+        let is_after_reports = work.refilled_by.is_some() && outcome.begun_us >= work.last_report_us;
+        if is_after_reports && (outcome.has_equal_records() || has_damage) {
+            work.records_from.insert(outcome.member);
         }
     }
 

@@ -4,6 +4,7 @@
 
 use crate::anti_entropy::AntiEntropyStep;
 use crate::bodies::compare::is_refilling;
+use crate::bodies::serve::awaits_records_of;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::comparison::ComparedData::{Chunks, Records};
@@ -19,9 +20,10 @@ impl AntiEntropyStep<'_> {
     pub(super) fn wanted_with(&self, member: NodeId) -> impl Iterator<Item = WantedComparison> + use<> {
         let (state, now) = (&*self.anti_entropy, self.now());
         let (catch_up, deliveries) = (state.comparisons.catch_up_with(member), &state.comparisons.deliveries);
+        let lacks_rows = self.disk().trust().is_to_fill_from(member) || awaits_records_of(self.replica(), member);
         let reasons = [
             (Records, CatchUp, !catch_up.has_equal_records),
-            (Records, OwnRefill, self.disk().trust().is_to_fill_from(member)),
+            (Records, OwnRefill, lacks_rows),
             (Records, IncompleteRegistry, self.buckets().may_lack_rows()),
             (Records, DamagedTable, state.lasting.awaits_comparison(member)),
             (Records, DamagedRange, self.has_repairable_range()),

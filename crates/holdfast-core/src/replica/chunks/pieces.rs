@@ -45,6 +45,10 @@ pub(crate) struct PieceWork {
     pub(crate) strays: Worklist,
     /// After a lost disk: the members that have compared their chunks with this node (rule E8).
     pub(crate) refilled_by: Option<BTreeSet<NodeId>>,
+    /// When the last of those members first reported, in monotonic microseconds.
+    pub(crate) last_report_us: u64,
+    /// The members whose records this node has compared since then.
+    pub(crate) records_from: BTreeSet<NodeId>,
     /// A member whose comparison the refill still needs, preferably one that is down.
     pub(crate) refill_awaits: Option<NodeId>,
     /// The batch that deletes the stored refill marker. The refill lasts until this batch is synced.

@@ -8,6 +8,7 @@ use holdfast_store::MemoryStore;
 
 use super::one_chunk::{comparing_with, happens, piece_request, survives, write};
 use crate::members::MINUTE_MS;
+use crate::one_key::{must_put, roles, sloppy_value, stored};
 use crate::small_cluster::{SmallCluster, must_hold, node_at};
 
 fn is_report(message: &Message) -> bool {
@@ -81,5 +82,28 @@ fn a_hint_counts_although_its_holder_was_away_after_the_loss() {
         assert_eq!(cluster.nodes[a].0.refill_awaits(), Some(node_at(stand_in)));
         cluster.loses = |_, _, _| false;
         ends(cluster, a) && survives(cluster, 2)
+    });
+}
+
+/// The record lay on the lost disk and in a hint, which reaches another home only after the rows were copied from there.
+/// The refill ended without the record, so the budget counted a copy that only the next rotation made.
+#[test]
+fn a_refill_includes_a_record_that_a_hint_brings_to_another_home() {
+    let cluster = SmallCluster::configured(4, None, |config| config.compare_every_ms = 60 * MINUTE_MS);
+    must_hold((cluster, roles()), |cluster, [a, b, c, stand_in]| {
+        cluster.isolate(b);
+        cluster.isolate(c);
+        must_put(cluster, 1, a, sloppy_value("acknowledged", 2));
+        cluster.nodes[a].1 = MemoryStore::new();
+        cluster.start_alone(a, true);
+        for (one, other) in [(a, b), (a, c), (b, c), (a, stand_in)] {
+            cluster.join(one, other);
+        }
+        cluster.pass_ms(5 * MINUTE_MS);
+        assert_eq!(cluster.nodes[a].0.trust(), Trust::Sound);
+        assert!(stored(cluster, a, "k").is_none());
+        cluster.join(stand_in, b);
+        cluster.join(stand_in, c);
+        ends(cluster, a) && stored(cluster, a, "k").is_some()
     });
 }
