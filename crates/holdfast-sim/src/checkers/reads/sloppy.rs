@@ -25,6 +25,7 @@ use crate::monitor::Monitor;
 use crate::observation::RowChange;
 use crate::promise::Promise;
 use crate::trace_text::name;
+use crate::truth::n_of_any;
 use crate::world::World;
 use crate::world::reach::{Contact, Obstacle};
 
@@ -46,6 +47,8 @@ pub(crate) struct OpenRequest {
     pub(crate) begun_us: u64,
     /// [`World::contacts`] when it began.
     contacts: Vec<Vec<Contact>>,
+    /// The running members that did not know the bucket when it began.
+    unaware: Vec<usize>,
 }
 
 struct AckedWrite {
@@ -132,6 +135,7 @@ impl World {
                 settings,
                 begun_us: self.now_us,
                 contacts: self.contacts.clone(),
+                unaware: Vec::from_iter((0..self.members.len()).filter(|of| self.lacks_bucket(*of, settings.id))),
             };
             self.reads.open.insert(token, open);
         }
@@ -316,12 +320,31 @@ impl World {
                 Some(Obstacle::Abstaining) => Some(Exemption::HomeAbstained),
                 _ if self.is_unreadable(home, place, read.begun_us) => Some(Exemption::HomeCopyUnreadable),
                 _ if self.members[reader].adopted_us >= read.begun_us => Some(Exemption::HomesChangedDuringRead),
+                _ if self.is_role_unknown(home, place, read) => Some(Exemption::HomeRoleUnknown),
                 Some(Obstacle::Delayed) | None => None,
             };
             let (id, key) = (read.request.request, &place.key);
             let what = format!("n{reader} answers {id} of {key:?} by a stand-in, without its home n{home}");
             monitor.report_unless(self.now_us, Promise::HomesFirst, Some(what), excuse);
         }
+    }
+
+    fn lacks_bucket(&self, member: usize, bucket: BucketId) -> bool {
+        (self.node_of(member)).is_some_and(|node| n_of_any(&node.registry(), bucket).is_none())
+    }
+
+    /// Whether a member has had both a row and a hint of a place during a read, and did not know the bucket. Without
+    /// its N the member cannot tell which of the two is meant, so it abstains (rule B8).
+    fn is_role_unknown(&self, member: usize, place: &Place, read: &OpenRequest) -> bool {
+        let row = place.row_key();
+        let has_had = |space: Space| {
+            let mut recent = (self.reads.changes.iter().rev()).take_while(|(at_us, ..)| *at_us >= read.begun_us);
+            matches!(self.members[member].disk.store.get(space, &row), Ok(Some(_)))
+                || recent.any(|(_, of, change)| *of == member && change.space == space && change.key == row)
+        };
+        (read.unaware.contains(&member) || self.lacks_bucket(member, place.bucket))
+            && has_had(Space::Rows)
+            && has_had(Space::Hints)
     }
 
     /// Whether a member's disk has refused to load this key since then, or rows of its shard have rotted on it.
