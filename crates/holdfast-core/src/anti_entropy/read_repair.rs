@@ -35,7 +35,8 @@ pub(super) const REPLY_WAIT_MS: u64 = 3_000;
 /// The limit of read repairs in flight, at which comparisons and repairs on demand wait.
 const REPAIRS_MAX: usize = 64;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// How a read repair has ended, from the best to the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum KeyRepairOutcome {
     /// The read repair found all readable copies of the key equal.
     Equal,
@@ -71,8 +72,8 @@ struct KeyRepair {
 #[derive(Default)]
 pub(super) struct KeyRepairs {
     running: BTreeMap<Place, KeyRepair>,
-    /// The members whose running comparison has found a key that was not repaired.
-    failed_for: BTreeSet<NodeId>,
+    /// For each member, the worst outcome of the repairs that its running comparison has waited for.
+    worst_for: BTreeMap<NodeId, KeyRepairOutcome>,
     /// The number of keys whose copies were made equal, or whose damaged copy on this disk was replaced.
     repaired_count: u64,
     /// The number of keys whose damaged copy on this disk was replaced while other homes' copies were damaged, too. A
@@ -107,7 +108,7 @@ impl KeyRepairs {
     pub(super) fn track(&mut self, place: &Place, waiter: RepairWaiter) {
         match self.running.get_mut(place) {
             Some(repair) => _ = repair.waiters.insert(waiter),
-            None => self.fail(waiter),
+            None => self.report(waiter, KeyRepairOutcome::Failed),
         }
     }
 
@@ -115,13 +116,15 @@ impl KeyRepairs {
         self.running.values().any(|repair| repair.waiters.contains(&waiter))
     }
 
-    /// Stops tracking for a comparison, and returns whether all repairs that it has waited for have succeeded.
-    pub(super) fn end_comparison(&mut self, member: NodeId) -> bool {
-        let mut has_failed = self.failed_for.remove(&member);
+    /// Stops tracking for a comparison, and returns the worst outcome of its repairs. An unfinished one has failed.
+    pub(super) fn end_comparison(&mut self, member: NodeId) -> KeyRepairOutcome {
+        let mut worst = self.worst_for.remove(&member).unwrap_or(KeyRepairOutcome::Equal);
         for repair in self.running.values_mut() {
-            has_failed |= repair.waiters.remove(&RepairWaiter::Comparison(member));
+            if repair.waiters.remove(&RepairWaiter::Comparison(member)) {
+                worst = KeyRepairOutcome::Failed;
+            }
         }
-        !has_failed
+        worst
     }
 
     /// Ends the repair of a key, and returns whether the repair on demand has waited for it.
@@ -132,15 +135,16 @@ impl KeyRepairs {
             .remove(place)
             .map(|repair| repair.waiters)
             .unwrap_or_default();
-        if outcome.is_failure() {
-            waiters.iter().for_each(|waiter| self.fail(*waiter));
+        for waiter in &waiters {
+            self.report(*waiter, outcome);
         }
         waiters.contains(&RepairWaiter::RepairOnDemand)
     }
 
-    fn fail(&mut self, waiter: RepairWaiter) {
+    fn report(&mut self, waiter: RepairWaiter, outcome: KeyRepairOutcome) {
         if let RepairWaiter::Comparison(member) = waiter {
-            self.failed_for.insert(member);
+            let worst = self.worst_for.entry(member).or_insert(outcome);
+            *worst = outcome.max(*worst);
         }
     }
 }

@@ -14,6 +14,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
+use crate::anti_entropy::read_repair::KeyRepairOutcome;
 use crate::replica::disk::trust::MissingRow;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -41,8 +42,8 @@ pub(super) struct Outcome {
     /// When the comparison began, in monotonic microseconds.
     pub(super) begun_us: u64,
     pub(super) coverage: Coverage,
-    /// Whether the repair of every key that differed has succeeded.
-    pub(super) are_keys_repaired: bool,
+    /// The worst outcome among the repairs of the keys that differed. `None` for a comparison of chunks.
+    pub(super) worst_repair: Option<KeyRepairOutcome>,
     /// During a refill, the member's rows that this node lacked. `None` if there were too many, and in any comparison
     /// for which the member has refused a range.
     pub(super) missing: Option<BTreeSet<MissingRow>>,
@@ -58,7 +59,7 @@ pub(super) struct Outcome {
 
 impl Outcome {
     fn has_equal_records(&self) -> bool {
-        self.coverage == Coverage::Complete && self.are_keys_repaired
+        self.coverage == Coverage::Complete && self.worst_repair.is_some_and(|worst| !worst.is_failure())
     }
 }
 
@@ -145,9 +146,13 @@ impl AntiEntropyStep<'_> {
     fn prove_hinted_records_copied(&mut self, outcome: &Outcome) {
         let facts = self.membership().gossip.facts_of(outcome.member);
         let has_damage = self.anti_entropy.is_damaged() || facts.is_some_and(|facts| facts.pieces.is_damaged);
+        // This node has all the member's records if the only failures are those of other homes that lack room.
+        let are_others_full = outcome.coverage == Coverage::Complete
+            && outcome.worst_repair == Some(KeyRepairOutcome::NoRoom)
+            && !self.disk().is_full();
         let work = self.chunks_mut().pieces_mut();
         let is_after_reports = work.refilled_by.is_some() && outcome.begun_us >= work.last_report_us;
-        if is_after_reports && (outcome.has_equal_records() || has_damage) {
+        if is_after_reports && (outcome.has_equal_records() || are_others_full || has_damage) {
             work.records_from.insert(outcome.member);
         }
     }

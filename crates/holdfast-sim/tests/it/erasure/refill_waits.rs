@@ -107,3 +107,18 @@ fn a_refill_includes_a_record_that_a_hint_brings_to_another_home() {
         ends(cluster, a) && stored(cluster, a, "k").is_some()
     });
 }
+
+/// The last comparison of records must not wait for a member that only lacks room for this node's records.
+#[test]
+fn a_full_member_that_has_missed_a_write_does_not_prolong_a_refill() {
+    must_hold((SmallCluster::new(4), roles()), |cluster, [a, b, c, _]| {
+        cluster.loses = |_, _, message| is_report(message);
+        cluster.wipe(a, true);
+        cluster.pass_ms(5 * MINUTE_MS);
+        cluster.nodes[c].1.exhaust();
+        must_put(cluster, 1, b, sloppy_value("acknowledged", 2));
+        assert!(cluster.nodes[a].0.refill_awaits().is_some());
+        cluster.loses = |_, _, _| false;
+        ends(cluster, a) && stored(cluster, a, "k").is_some() && stored(cluster, c, "k").is_none()
+    });
+}

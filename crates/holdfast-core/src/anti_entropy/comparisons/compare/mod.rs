@@ -373,7 +373,7 @@ impl CompareOp {
             data: self.data,
             begun_us: self.begun_us,
             coverage,
-            are_keys_repaired: is_of_records && step.anti_entropy.key_repairs.end_comparison(self.peer),
+            worst_repair: is_of_records.then(|| step.anti_entropy.key_repairs.end_comparison(self.peer)),
             missing: self.missing.take(),
             siblings_as_of_ms: self.siblings_as_of_ms,
             unknown_buckets: core::mem::take(&mut self.sought),
