@@ -190,9 +190,13 @@ impl Proposed {
                 .iter()
                 .any(|own| own.record.version() == place.version && includes(&own.record, &copy.record))
                 || is_stored(&|home| {
-                    step.disks
-                        .disk(home)
-                        .has_synced_record(Space::Rows, &place, self.at_us, |held| includes(held, &copy.record))
+                    let disk = step.disks.disk(home);
+                    // The past of a dead or retired disk is discarded, so it is as unknown as that of a replaced one. Later
+                    // homes must show a value in its place, but never get a removal that was collected before (rule V10).
+                    if copy.record.is_tombstone() && disk.history.begun_us().is_none() {
+                        return None;
+                    }
+                    disk.has_synced_record(Space::Rows, &place, self.at_us, |held| includes(held, &copy.record))
                 })
         });
         let has_receipts = self.proposal.receipts.iter().all(|receipt| {
