@@ -75,6 +75,9 @@ pub enum Exemption {
     /// `GarbageRemoved`: an old copy has brought back a piece that was collected. The sweep finds it after its commit
     /// deadline, which lies beyond the run (rule T7).
     RevivedChunkAwaitsSweep,
+    /// `GarbageRemoved`: a member that had collected a chunk has fetched it again from one that collected it later.
+    /// The sweep finds a piece that was made during a collection, after its commit deadline (rule E6).
+    RefetchedChunkAwaitsSweep,
     /// `ChunksSurvive`: the chunk was acknowledged on one machine, while the coordinator's layout accepted single copies for
     /// one of its homes, and the uncovered members were away. The copy lies on none of them (rule W3).
     SingleCopyAccepted,

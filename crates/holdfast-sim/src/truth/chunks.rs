@@ -117,11 +117,23 @@ pub struct ChunksTruth {
     pub revived_parts: BTreeSet<PartId>,
     /// The chunks that a node has begun to remove.
     pub removed: BTreeSet<ChunkId>,
+    /// Each chunk with the members that have begun to remove it as garbage.
+    pub collected_by: BTreeSet<(ChunkId, usize)>,
+    /// Each chunk with the members that were asked for its bytes after the asker had collected it, and before they did.
+    pub refetched_from: BTreeSet<(ChunkId, usize)>,
     /// The buckets of which a node has stored a fragment.
     pub coded_buckets: BTreeSet<BucketId>,
 }
 
 impl ChunksTruth {
+    /// Whether a member has fetched a chunk of this part between its own removal and that of the source (rule E6).
+    /// A source that never removes the chunk does not count, because the collection has then missed it.
+    #[must_use]
+    pub fn was_refetched(&self, part: PartId) -> bool {
+        let mut fetches = self.refetched_from.intersection(&self.collected_by);
+        fetches.any(|(id, _)| id.part == part)
+    }
+
     /// A write with this body was acknowledged.
     pub fn commit(&mut self, manifest: Option<&Manifest>) {
         let parts = manifest.into_iter().flat_map(|manifest| &manifest.parts);

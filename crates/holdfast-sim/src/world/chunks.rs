@@ -44,6 +44,17 @@ impl World {
         }
     }
 
+    /// Records that a member which has collected a chunk reads it from one that the collection has not reached yet.
+    pub(super) fn note_refetch(monitor: &mut Monitor, from: usize, to: usize, message: &Message) {
+        if let Message::Piece { ask, .. } = message
+            && let PieceRequest::Read(range) = &**ask
+            && monitor.chunks.collected_by.contains(&(range.id.chunk, from))
+            && !monitor.chunks.collected_by.contains(&(range.id.chunk, to))
+        {
+            monitor.chunks.refetched_from.insert((range.id.chunk, to));
+        }
+    }
+
     pub(super) fn chunk_done(&mut self, monitor: &mut Monitor, member: usize, incarnation: u32, token: ChunkToken) {
         if self.members[member].incarnation != incarnation {
             return;

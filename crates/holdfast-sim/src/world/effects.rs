@@ -253,6 +253,7 @@ impl World {
         };
         let to_incarnation = self.incarnation_of(to);
         self.note_late_piece(monitor, &envelope.message, fate.arrival_us.max(fate.again_us));
+        Self::note_refetch(monitor, from, to, &envelope.message);
         if fate.late {
             monitor.coverage.note(Situation::MessagesLate);
         }

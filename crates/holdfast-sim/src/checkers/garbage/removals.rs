@@ -22,6 +22,8 @@ impl World {
                 let chunk = monitor.chunks.by_id.entry(*id);
                 chunk.and_modify(|chunk| chunk.is_collected = true);
             }
+            let collected = chunks.iter().map(|(_, id)| (*id, member));
+            monitor.chunks.collected_by.extend(collected);
             // The core has checked each removal before, and a refusal comes as a notice.
             monitor.kept(Promise::NoDeletionRefused);
             self.check_removal(monitor, chunks);
@@ -113,6 +115,7 @@ impl World {
                     monitor.chunks.revived_parts.contains(&part),
                     Exemption::RevivedChunkAwaitsSweep,
                 )
+                && !exemptions.grant_if(monitor.chunks.was_refetched(part), Exemption::RefetchedChunkAwaitsSweep)
         };
         let found = forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, is_noted)
             .or(due_tombstone)
