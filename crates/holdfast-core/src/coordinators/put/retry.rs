@@ -131,6 +131,12 @@ impl PutOp {
     ) -> Result<(), NotBegun> {
         // Check the object lock's fence before confirming the retry: the fence also drops writes that nobody overwrote.
         self.refuse_if_fenced(step, &copy.record, &Context::new())?;
+        if !copy.record.context().covers(self.sibling.dot) {
+            // This copy began after the one with the write had left, as a hint does in a handoff. It has not replaced the
+            // write, so storing it W times would prove nothing, and the outcome is unknown.
+            self.fail(step, WriteFault::TimedOut { needed: 1, synced: 0 });
+            return Err(NotBegun::Answered);
+        }
         let bodies = step
             .hints()
             .read_held_bodies(&self.place, &self.role, &copy.record, WantedBodies::All)

@@ -129,3 +129,31 @@ fn a_stand_in_that_coordinates_a_retry_owes_the_homes_for_which_it_counts() {
     homes.sort_unstable();
     assert_eq!(owed(&cluster), homes);
 }
+
+/// A stand-in had handed off a write, and took its next hint of the key for the replacement of that write. So it
+/// acknowledged a retry, although no copy that it counted had ever seen the write (rule Q1).
+#[test]
+fn a_stand_in_does_not_confirm_a_retry_with_an_unrelated_hint() {
+    let (mut cluster, [a, _, c, d]) = four_nodes(None);
+    let hinted = |cluster: &SmallCluster| {
+        let row = cluster.nodes[d].1.get(Space::Hints, &place("k").row_key());
+        let row = row.expect("a sound row");
+        row.map(|row| decode_hint(row).expect("a valid hint").record)
+    };
+    cluster.isolate(c);
+    let first = must_put(&mut cluster, 1, a, sloppy_value("retried", 3));
+    assert!(hinted(&cluster).is_some());
+    for other in (0..4).filter(|other| *other != c) {
+        cluster.join(c, other);
+    }
+    cluster.pass_ms(60_000);
+    assert!(hinted(&cluster).is_none(), "the hint is handed off");
+    cluster.isolate(d);
+    must_put(&mut cluster, 2, d, sloppy_value("unrelated", 1));
+    assert!(!hinted(&cluster).expect("a hint").context().covers(first.dot));
+    let retried = cluster.ask_as(1, d, Request::Put(sloppy_value("retried", 1)));
+    assert!(
+        matches!(&retried, Answer::WriteFailed(error) if error.state != StateChange::Unchanged),
+        "{retried:?}"
+    );
+}
