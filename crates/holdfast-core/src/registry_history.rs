@@ -18,7 +18,7 @@ pub const CHANGES_KEPT: usize = 1_024;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RegistryDigest(pub u128);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct RegistryHistory {
     dots: BTreeMap<String, Dot>,
     digest: RegistryDigest,

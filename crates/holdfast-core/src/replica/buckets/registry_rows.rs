@@ -8,7 +8,6 @@ use alloc::vec::Vec;
 
 use crate::config::NodeConfig;
 use crate::registry::{Registry, RegistryEntry, system_settings};
-use crate::registry_history::RegistryHistory;
 use crate::replica::buckets::{Buckets, RegistryCache};
 use crate::replica::step::Step;
 use crate::types::content::{BodyForm, Content, Revision, SiblingKind};
@@ -28,7 +27,7 @@ impl Buckets<'_> {
     pub(in crate::replica) fn apply_to_registry(&mut self, place: &Place, record: &Record) {
         self.state.entries_damaged.retain(|damaged| damaged != place);
         if self.state.is_registry_cut
-            && let Ok(read) = RegistryCache::read(self.config(), self.io().storage)
+            && let Ok(read) = self.state.read_again(self.config(), self.io().storage)
         {
             // Replace the list of damaged registry rows too, because the newly readable range may contain further ones.
             self.state.is_registry_cut = read.is_registry_cut;
@@ -77,10 +76,16 @@ impl Buckets<'_> {
 impl RegistryCache {
     /// Builds the registry from the rows of the system bucket. Damaged rows are skipped, because other homes hold them.
     pub(in crate::replica) fn read(config: &NodeConfig, storage: &dyn Storage) -> Result<Self, ReadError> {
+        Self::default().read_again(config, storage)
+    }
+
+    /// Applies the readable rows to a copy of this registry. A new one would lack the rows that were written behind
+    /// the damage since the start, because the scan ends there.
+    fn read_again(&self, config: &NodeConfig, storage: &dyn Storage) -> Result<Self, ReadError> {
         let settings = system_settings(config.layout.members().len());
         let place = Place::of(&settings, "", config.layout.partition_bits());
         let prefix = shard_prefix(place.partition, SYSTEM_BUCKET, place.shard);
-        let (mut registry, mut history) = (Registry::default(), RegistryHistory::default());
+        let (mut registry, mut history) = ((*self.registry).clone(), self.history.clone());
         let mut damaged = Vec::new();
         let scanned = storage.scan(Space::Rows, &prefix, &after_prefix(prefix.clone()), &mut |key, row| {
             match read_entry(key, row, storage) {
@@ -96,6 +101,9 @@ impl RegistryCache {
         let is_cut = scanned == Err(ReadError::Corrupt);
         if !is_cut {
             scanned?;
+        }
+        for place in &damaged {
+            registry.forget_key(&place.key);
         }
         Ok(Self {
             registry: Arc::new(registry),

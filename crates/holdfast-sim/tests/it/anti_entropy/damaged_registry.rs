@@ -84,6 +84,24 @@ fn an_entry_that_other_damage_had_hidden_is_requested_too() {
     });
 }
 
+/// A node read its registry again at each change, but only up to a damaged row. So each change made it forget the
+/// entries that it had stored behind that row.
+#[test]
+fn an_entry_that_is_stored_behind_damage_outlasts_the_next_change() {
+    must_hold(four_nodes(None), |cluster, [a, ..]| {
+        damage(cluster, a, Space::Rows, &entry("bucket"));
+        cluster.loses = |_, to, message| to == roles()[0] && matches!(message, Message::ReadReply { .. });
+        cluster.restart(a);
+        cluster.pass_ms(5_000);
+        for (name, id) in [("first", BucketId(6)), ("second", BucketId(7))] {
+            register_bucket(cluster, name, BucketSettings { id, ..settings(2) });
+            assert!(knows(cluster, a, name));
+        }
+        assert!(!knows(cluster, a, "bucket"));
+        knows(cluster, a, "first")
+    });
+}
+
 /// A stand-in could read neither its registry nor a hint. It assumed three homes for a bucket that
 /// has two, itself among them, and stored a copy that no node ever compared or collected.
 #[test]
