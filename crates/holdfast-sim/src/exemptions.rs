@@ -41,7 +41,7 @@ pub enum Exemption {
     HomeAbstained,
     /// `HomesFirst`: this home's disk refused to load the key during the read, or has rotted there (rules Q3, Q5).
     HomeCopyUnreadable,
-    /// `HomesFirst`: this home did not know the bucket, and had both a row and a hint of the key (rule B8).
+    /// `HomesFirst`: this home abstained. It did not know the bucket, and had both a row and a hint of the key (rule B8).
     HomeRoleUnknown,
     /// `HomesFirst`: the reader adopted another layout before its answer arrived (rule L3).
     HomesChangedDuringRead,

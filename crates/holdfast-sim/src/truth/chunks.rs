@@ -119,19 +119,27 @@ pub struct ChunksTruth {
     pub removed: BTreeSet<ChunkId>,
     /// Each chunk with the members that have begun to remove it as garbage.
     pub collected_by: BTreeSet<(ChunkId, usize)>,
-    /// Each chunk with the members that were asked for its bytes after the asker had collected it, and before they did.
+    /// Each chunk with a member that had collected it and has asked for its bytes, and the source, which had not yet.
+    pub asked_again: BTreeSet<(ChunkId, usize, usize)>,
+    /// Each chunk with those of these sources whose asker has then stored a piece of it again.
     pub refetched_from: BTreeSet<(ChunkId, usize)>,
     /// The buckets of which a node has stored a fragment.
     pub coded_buckets: BTreeSet<BucketId>,
 }
 
 impl ChunksTruth {
-    /// Whether a member has fetched a chunk of this part between its own removal and that of the source (rule E6).
+    /// A member stores a piece of a chunk.
+    pub fn note_stored(&mut self, id: ChunkId, member: usize) {
+        let asked = self.asked_again.range((id, member, 0)..=(id, member, usize::MAX));
+        self.refetched_from.extend(asked.map(|(.., source)| (id, *source)));
+    }
+
+    /// Whether a member has stored this chunk again, and had fetched it between its removal and the source's (rule E6).
     /// A source that never removes the chunk does not count, because the collection has then missed it.
     #[must_use]
-    pub fn was_refetched(&self, part: PartId) -> bool {
+    pub fn was_refetched(&self, chunk: ChunkId) -> bool {
         let mut fetches = self.refetched_from.intersection(&self.collected_by);
-        fetches.any(|(id, _)| id.part == part)
+        fetches.any(|(id, _)| *id == chunk)
     }
 
     /// A write with this body was acknowledged.

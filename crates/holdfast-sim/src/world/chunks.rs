@@ -51,7 +51,7 @@ impl World {
             && monitor.chunks.collected_by.contains(&(range.id.chunk, from))
             && !monitor.chunks.collected_by.contains(&(range.id.chunk, to))
         {
-            monitor.chunks.refetched_from.insert((range.id.chunk, to));
+            monitor.chunks.asked_again.insert((range.id.chunk, from, to));
         }
     }
 

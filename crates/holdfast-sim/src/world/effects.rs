@@ -5,7 +5,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::storage::{Storage, WriteSeq};
 use holdfast_core::wire::effect::{ClientToken, Effect};
-use holdfast_core::wire::message::{Envelope, Message};
+use holdfast_core::wire::message::{Envelope, Message, Refusal};
 use holdfast_core::wire::request::Answer;
 
 use super::situations::note_sent;
@@ -307,6 +307,9 @@ impl World {
             format!("n{to} <- n{from}: {}", trace_text::envelope(&envelope))
         });
         self.contacts[to][from].heard_us = self.now_us;
+        if matches!(&envelope.message, Message::ReadReply { result, .. } if matches!(result, Err(Refusal::Abstains))) {
+            self.contacts[to][from].abstained_us = Some(self.now_us);
+        }
         self.rules.forwards[to].note_arrival(&envelope.message);
         if self.is_gateway(to) {
             return self.gateway_receives(monitor, from, envelope);

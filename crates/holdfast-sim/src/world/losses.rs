@@ -21,7 +21,6 @@ use holdfast_store::MemoryStore;
 use super::findings::damaged_items;
 use super::lifecycle::COMPARE_EVERY_SHORT_MS;
 use super::{Process, World};
-use crate::checkers::failures::trust::DiskReport;
 use crate::coverage::Situation;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
@@ -177,7 +176,7 @@ impl World {
             let of = &self.members[*disk];
             let has_damage =
                 of.disk.store.has_damaged_table || damaged_items(&of.disk.store, &Space::ALL).next().is_some();
-            let heard = self.node_of(reader).and_then(|node| DiskReport::heard_by(node, of.id));
+            let heard = self.heard_report(reader, *disk);
             let [is_reported, is_heard] =
                 [self.own_report(*disk), heard].map(|said| said.is_some_and(|said| said.is_damaged));
             let is_counted = is_reported && (is_heard || self.lost_to(reader).has(*disk));

@@ -34,6 +34,8 @@ pub(crate) struct Contact {
     pub(super) stretched_us: [u64; 2],
     /// The peer was asked to store a hint.
     pub(crate) hinted_us: u64,
+    /// The peer's answer to a read arrived, and said that it abstains.
+    pub(crate) abstained_us: Option<u64>,
     /// Gossip reported the peer as alive again.
     pub(crate) revived_us: u64,
     /// A process that had started after the peer's death got old news of the peer (rule F1).

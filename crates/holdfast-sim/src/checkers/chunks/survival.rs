@@ -244,6 +244,7 @@ impl World {
     /// Checks the pieces that a node has given to its disk in a step.
     pub(crate) fn check_new_pieces(&mut self, monitor: &mut Monitor, member: usize) {
         for (id, body) in self.members[member].disk.take_new_pieces() {
+            monitor.chunks.note_stored(id, member);
             let Some(chunk) = monitor.chunks.by_id.get_mut(&id) else {
                 monitor.decline(Promise::PiecesRight, "the write of the chunk was not seen");
                 continue;

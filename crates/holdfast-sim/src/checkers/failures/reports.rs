@@ -23,7 +23,12 @@ use crate::world::{Process, World};
 impl World {
     /// What a running member gossips about its disk.
     pub(crate) fn own_report(&self, member: usize) -> Option<DiskReport> {
-        DiskReport::heard_by(self.node_of(member)?, self.ids[member])
+        self.heard_report(member, member)
+    }
+
+    /// What a running reader has heard about a member's disk.
+    pub(crate) fn heard_report(&self, reader: usize, member: usize) -> Option<DiskReport> {
+        DiskReport::heard_by(self.node_of(reader)?, self.ids[member])
     }
 
     /// Checks a member's reports and its budget after a step, before its messages leave.

@@ -93,7 +93,7 @@ pub fn check_gone(
     disks: &[&MemoryStore],
     partitions: usize,
     now_ms: u64,
-    mut is_noted: impl FnMut(PartId) -> bool,
+    mut is_noted: impl FnMut(ChunkId) -> bool,
 ) -> Option<String> {
     let mut named: BTreeSet<PartId> = BTreeSet::new();
     for disk in disks {
@@ -105,7 +105,7 @@ pub fn check_gone(
         for partition in (0..partitions).map(|number| Partition(number as u16)) {
             for StoredChunk { header, .. } in disk.chunks(partition, None, usize::MAX).unwrap_or_default() {
                 let part = header.id.part;
-                if !named.contains(&part) && (header.commit_deadline_ms < now_ms || is_noted(part)) {
+                if !named.contains(&part) && (header.commit_deadline_ms < now_ms || is_noted(header.id)) {
                     return Some(format!(
                         "n{member} still has chunk {} of {:?} of {:?}, which nothing names",
                         header.id.index, header.id.part, header.owner.key

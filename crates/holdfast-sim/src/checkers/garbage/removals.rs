@@ -103,7 +103,8 @@ impl World {
             .exemptions
             .grant_if(is_early, Exemption::TombstoneFromFuture);
         let exemptions = &mut monitor.coverage.exemptions;
-        let is_noted = |part| {
+        let is_noted = |id: ChunkId| {
+            let part = id.part;
             let is_unnoted = self.members.iter().all(|of| !of.disk.replaced_parts.contains(&part));
             monitor.chunks.committed.contains(&part)
                 && !exemptions.grant_if(is_unnoted, Exemption::UnnotedGarbageAwaitsSweep)
@@ -115,7 +116,7 @@ impl World {
                     monitor.chunks.revived_parts.contains(&part),
                     Exemption::RevivedChunkAwaitsSweep,
                 )
-                && !exemptions.grant_if(monitor.chunks.was_refetched(part), Exemption::RefetchedChunkAwaitsSweep)
+                && !exemptions.grant_if(monitor.chunks.was_refetched(id), Exemption::RefetchedChunkAwaitsSweep)
         };
         let found = forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, is_noted)
             .or(due_tombstone)

@@ -311,6 +311,7 @@ impl World {
             return monitor.kept(Promise::HomesFirst);
         }
         for home in homes {
+            let has_abstained = self.contacts[reader][home].abstained_us >= Some(read.begun_us);
             let excuse = match self.obstacle(reader, home, read.begun_us) {
                 Some(Obstacle::Unreachable) => {
                     monitor.kept(Promise::HomesFirst);
@@ -320,7 +321,7 @@ impl World {
                 Some(Obstacle::Abstaining) => Some(Exemption::HomeAbstained),
                 _ if self.is_unreadable(home, place, read.begun_us) => Some(Exemption::HomeCopyUnreadable),
                 _ if self.members[reader].adopted_us >= read.begun_us => Some(Exemption::HomesChangedDuringRead),
-                _ if self.is_role_unknown(home, place, read) => Some(Exemption::HomeRoleUnknown),
+                _ if has_abstained && self.is_role_unknown(home, place, read) => Some(Exemption::HomeRoleUnknown),
                 Some(Obstacle::Delayed) | None => None,
             };
             let (id, key) = (read.request.request, &place.key);

@@ -12,7 +12,7 @@ use holdfast_core::types::bucket::Copies;
 use holdfast_core::types::ids::{NodeId, RequestId};
 use holdfast_core::types::paxos::Ballot;
 use holdfast_core::types::place::Place;
-use holdfast_core::types::storage::Space;
+use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::round_message::{Proposal, RoundId, RoundRequest};
 
@@ -21,6 +21,7 @@ use super::inclusion::{includes, register_in};
 use super::requests::Served;
 use super::{MemberStep, Objection, Ruling, Rulings, require};
 use crate::promise::Promise;
+use crate::truth::row_history::record_in;
 
 /// A vote may be counted for this much longer in true time, in percent, because the coordinator's clock drifts.
 const DRIFT_PERCENT: u64 = 1;
@@ -185,6 +186,12 @@ impl Proposed {
         };
         let has_versions = self.proposal.versions.iter().all(|copy| {
             let place = key.of_version(copy.record.version());
+            let keeps_value = |home: NodeId| {
+                let disk = step.disks.disk(home);
+                let row = disk.store.get(Space::Rows, &place.row_key()).ok().flatten();
+                let held = row.and_then(|row| record_in(Space::Rows, &row));
+                disk.history.begun_us().is_some() && held.is_some_and(|held| held.shown().is_some())
+            };
             later
                 .versions
                 .iter()
@@ -193,7 +200,11 @@ impl Proposed {
                     let disk = step.disks.disk(home);
                     // The past of a dead or retired disk is discarded, so it is as unknown as that of a replaced one. Later
                     // homes must show a value in its place, but never get a removal that was collected before (rule V10).
-                    if copy.record.is_tombstone() && disk.history.begun_us().is_none() {
+                    // It cannot have been collected while a surviving home still has the value.
+                    if copy.record.is_tombstone()
+                        && disk.history.begun_us().is_none()
+                        && !step.node.layout().homes(key.partition, copies).any(keeps_value)
+                    {
                         return None;
                     }
                     disk.has_synced_record(Space::Rows, &place, self.at_us, |held| includes(held, &copy.record))
