@@ -132,9 +132,14 @@ impl World {
             monitor.coverage.note(Situation::HalvesSparedByVote);
             return false;
         }
+        let restarts = self.loss_rng.per_mille(400);
+        // For a half that has not learned the outcome, the vote is still unfinished. It does not serve after a restart.
+        if leaves_half && restarts && self.takes_newest_layout(disks) {
+            monitor.coverage.note(Situation::HalvesSparedByVote);
+            return false;
+        }
         let line = || format!("FAULT n{reader} says {budget:?}, and {disks:?} are destroyed");
         monitor.trace.line(self.now_us, line);
-        let restarts = self.loss_rng.per_mille(400);
         let witness = self.layout.old_witness().and_then(|witness| self.number_of(witness));
         let takes_server = !takes_zone && takes_hosts && witness.is_some_and(|witness| !disks.has(witness));
         for (situation, is_met) in [
@@ -165,6 +170,13 @@ impl World {
         });
         self.destroy(monitor, disks, restarts);
         true
+    }
+
+    /// Whether only these disks have adopted the newest layout, so that no survivor can learn that it was chosen.
+    fn takes_newest_layout(&self, disks: MachineSet) -> bool {
+        let survivors = self.present().into_iter().filter(|member| !disks.has(*member));
+        let mut layouts = survivors.filter_map(|member| self.members[member].layout.as_ref());
+        layouts.all(|layout| layout.stamp() < self.layout.stamp())
     }
 
     /// The members with damage that they do not report, or whose report has not reached the reader yet (rule T1). Its
