@@ -425,6 +425,49 @@ fn a_minority_does_not_serve_the_row_of_a_former_home() {
     });
 }
 
+/// A refilling member got a row as a new home, and the change was cancelled. It refused the survey, so its outdated row
+/// passed for a hint.
+#[test]
+fn a_minority_does_not_serve_the_row_of_a_former_home_that_refills() {
+    must_hold((cluster(5, 0, None), ()), |cluster, ()| {
+        let place = Place::of(&BUCKET, "k", PARTITION_BITS);
+        let list = Vec::from_iter(cluster.nodes[0].0.layout().preference_list(place.partition));
+        let [a, b, c, d, e] = [0, 1, 2, 3, 4].map(|rank| list[rank].0 as usize - 1);
+        cluster.loses = |_, _, message| matches!(message, Message::Compare { .. }) || asked(message) == Some(&Report);
+        cluster.wipe(d, true);
+        cluster.pass_ms(10_000);
+        let (bucket, from, to) = (BUCKET.id, BUCKET.n, 4);
+        cluster
+            .change(a, edits(&[Copies { bucket, from, to }]))
+            .expect("chosen");
+        write(cluster, a, object("k"));
+        cluster.loses = |_, _, message| {
+            matches!(message, Message::Compare { .. }) || matches!(asked(message), Some(Report | Lacks(..)))
+        };
+        cluster.change(a, edits(&[Cancel])).expect("chosen");
+        cluster.pass_ms(20_000);
+        for home in [a, b, c] {
+            cluster.part(d, home);
+            cluster.part(e, home);
+        }
+        write(cluster, a, object("k"));
+        assert_eq!(cluster.nodes[d].0.trust(), Trust::Filling);
+        assert!(stored_at(cluster, d, &place).is_some());
+        let get = Get {
+            settings: BucketSettings { sloppy: true, ..BUCKET },
+            key: object("k").key,
+            r: None,
+            bodies: WantedBodies::None,
+            version: None,
+        };
+        // Alone, the refilling member hears no testimony that could prevent its answer.
+        let beside_other = cluster.ask(e, Request::Get(get.clone()));
+        cluster.isolate(d);
+        let alone = cluster.ask(d, Request::Get(Get { r: Some(1), ..get }));
+        matches!((beside_other, alone), (Answer::ReadFailed(_), Answer::ReadFailed(_)))
+    });
+}
+
 /// All homes were away. A stand-in served its undelivered version, while a former home with a later version, or with the
 /// removal of that one, answered that it had no hint. A former home that could not read its rows did the same.
 #[test]

@@ -150,7 +150,7 @@ impl GetOp {
             Some(testimony) if self.versions.is_some() => Some(&testimony.owed),
             Some(testimony) => (!testimony.hinted.is_empty() && record.context().includes(&testimony.hinted))
                 .then_some(&testimony.owed),
-            // A non-home that refills a lost disk is assumed to hold a hint for all homes. It refuses surveys, but has
+            // A non-home that refills a lost disk is assumed to hold a hint for all homes. It refuses surveys, but shows
             // no rows from being a home. Another member counts only if the get has taken it as a stand-in.
             None => {
                 let facts = step.membership().gossip.facts_of(node);
