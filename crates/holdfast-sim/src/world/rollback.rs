@@ -4,17 +4,14 @@
 //! has a sound home, and every chunk is older than the snapshots. So nothing may be lost, and no deletion undone.
 
 use holdfast_core::node::{Input, OldRecords};
-use holdfast_core::types::erasure::Piece;
 use holdfast_core::types::old_copy::OldRecordsCursor;
 use holdfast_store::MemoryStore;
 
 use super::World;
-use crate::checkers::chunks::pieces::is_recoverable;
 use crate::coverage::Situation;
 use crate::machine_set::MachineSet;
 use crate::monitor::Monitor;
 use crate::truth::DurableCopies;
-use crate::truth::chunks::ChunkTruth;
 
 /// How long a machine is off for its snapshot, and for the rollback.
 const OFF_US: u64 = 100_000;
@@ -23,35 +20,6 @@ pub struct Snapshot {
     member: usize,
     store: MemoryStore,
     copies: DurableCopies,
-}
-
-/// Puts the right parity into the snapshots if they would bring back a collected chunk that has enough pieces only with its
-/// falsified one. Such a chunk holds up every handover until the sweep removes it, long after the end of a run (rule E7).
-fn mend_unreadable_garbage(snapshots: &mut [Snapshot], chunk: &mut ChunkTruth) {
-    let Some(wrong) = chunk.wrong_parity.clone().filter(|_| chunk.is_collected) else {
-        return;
-    };
-    let Piece::Fragment(fragment) = wrong.piece else {
-        return;
-    };
-    let stored = snapshots.iter().flat_map(|snapshot| snapshot.store.pieces());
-    let bodies = Vec::from_iter(
-        stored
-            .filter(|piece| piece.header.id == chunk.id)
-            .map(|piece| &piece.body),
-    );
-    let all = bodies.iter().map(|body| body.piece);
-    let sound = bodies.iter().filter(|body| ***body != wrong).map(|body| body.piece);
-    if !is_recoverable(all) || is_recoverable(sound) {
-        return;
-    }
-    let id = chunk.piece_id(wrong.piece);
-    let right = &chunk.stripe(fragment.code())[usize::from(fragment.index())];
-    for Snapshot { store, .. } in snapshots {
-        if store.piece(id).is_some_and(|piece| piece.body == wrong) {
-            store.forge_piece(id, right.bytes.clone());
-        }
-    }
 }
 
 impl World {
@@ -77,10 +45,7 @@ impl World {
         disks.iter().map(snapshot_of).collect()
     }
 
-    pub fn roll_back(&mut self, monitor: &mut Monitor, mut snapshots: Vec<Snapshot>) {
-        for chunk in monitor.chunks.by_id.values_mut() {
-            mend_unreadable_garbage(&mut snapshots, chunk);
-        }
+    pub fn roll_back(&mut self, monitor: &mut Monitor, snapshots: Vec<Snapshot>) {
         monitor.coverage.add(Situation::DisksRolledBack, snapshots.len() as u64);
         for Snapshot { member, store, copies } in snapshots {
             self.replace_disk(monitor, member, store, Some(&copies), OFF_US);
