@@ -48,6 +48,7 @@ fn carry_out(
         planted: job.planted,
         allocate,
         on_computed,
+        failure: CodingResult::Mismatch,
     };
     let result = match &job.task {
         CodingTask::Encode { chunk, indexes } => coder.encode(chunk, indexes.clone()).map(CodingResult::Encoded),
@@ -60,5 +61,5 @@ fn carry_out(
             bytes.map(CodingResult::Assembled)
         }
     };
-    result.unwrap_or(CodingResult::Mismatch)
+    result.unwrap_or(coder.failure)
 }

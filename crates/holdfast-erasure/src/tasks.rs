@@ -6,12 +6,12 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use holdfast_core::types::coding::FragmentSlice;
+use holdfast_core::types::coding::{CodingResult, FragmentSlice};
 use holdfast_core::types::erasure::{Checksums, Piece, PieceBody, PieceChecksums, Stripe};
 use holdfast_core::types::planted::Planted;
 
 use crate::combine::Combination;
-use crate::field::{decoding_rows, row};
+use crate::field::{decoding_rows, multiply, row};
 
 /// Memory for the result of a coding job.
 pub trait Buffer {
@@ -37,6 +37,8 @@ pub(crate) struct Coder<'a> {
     pub(crate) allocate: &'a dyn Fn(usize) -> Box<dyn Buffer>,
     /// A hook that sees every computed block before its check, so that tests can corrupt it.
     pub(crate) on_computed: &'a mut dyn FnMut(&mut [u8]),
+    /// The result of the job if it fails.
+    pub(crate) failure: CodingResult,
 }
 
 fn checksum(block: &[u8]) -> u64 {
@@ -177,6 +179,17 @@ impl Coder<'_> {
             (self.on_computed)(rebuilt);
             let expected = checksums.0.get(((run.start + from) / block_bytes) as usize)?;
             if checksum(rebuilt) != *expected && !Planted::RebuiltBlockUnchecked.is(self.planted) {
+                // A faulty codec does not get the same wrong bytes from a new matrix and without vector instructions.
+                let factors = decoding_rows(self.stripe.code, &indexes)?.swap_remove(index.into());
+                let plain = (0..rebuilt.len()).map(|at| {
+                    let bytes = inputs.iter().map(|input| input.get(at).copied().unwrap_or(0));
+                    bytes
+                        .zip(&factors)
+                        .fold(0, |sum, (byte, factor)| sum ^ multiply(*factor, byte))
+                });
+                if plain.eq(rebuilt.iter().copied()) {
+                    self.failure = CodingResult::WrongFragments;
+                }
                 return None;
             }
             if !is_whole {

@@ -50,4 +50,7 @@ pub enum CodingResult {
     /// Coding failed: new parity failed its test, a rebuilt block does not match its checksum, or the slices are too
     /// few or too short.
     Mismatch,
+    /// A rebuilt block does not match its checksum, and a second computation by other code gave the same bytes. So the
+    /// fault lies in the fragments, and not in the codec (rule E7).
+    WrongFragments,
 }

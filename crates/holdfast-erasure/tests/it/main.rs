@@ -151,12 +151,18 @@ fn jobs_that_contradict_themselves_are_refused() {
         |slices| slices[1].bytes.truncate(19),
         |slices| slices[1].bytes = vec![0; 20].into(),
     ];
-    for mangle in mangles {
+    for (number, mangle) in mangles.into_iter().enumerate() {
         let mut job = coded.assembling(0..40, 0b1100);
         if let CodingTask::Assemble { slices, .. } = &mut job.task {
             mangle(slices);
         }
-        assert_eq!(run(&job), CodingResult::Mismatch);
+        // Only the last job has slices of the right shape.
+        let failure = if number == 5 {
+            CodingResult::WrongFragments
+        } else {
+            CodingResult::Mismatch
+        };
+        assert_eq!(run(&job), failure);
     }
     for job in [
         coded.assembling(0..41, 0b11),

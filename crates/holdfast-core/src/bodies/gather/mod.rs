@@ -91,7 +91,7 @@ pub(super) struct Gather {
     unusable: Vec<(NodeId, Piece)>,
     /// Some pieces that this read cannot use may be intact, so its failure does not prove that the chunk is lost.
     has_doubts: bool,
-    /// A piece or an index entry had an I/O error, so a retry may succeed.
+    /// A piece or an index entry had an I/O error, or the codec may have erred, so a retry may succeed.
     has_met_io_error: bool,
     has_met_conflict: bool,
     /// A piece is unusable because of a checksum mismatch, so its other blocks may be intact.
@@ -211,9 +211,10 @@ impl Gather {
             OperationEvent::LayoutChanged => self.survey.layout_changed(step, op, name),
             OperationEvent::Coded(result) => match (self.assembling.take(), result) {
                 (Some(plan), CodingResult::Assembled(bytes)) => return Some(Ok(self.finish(step, &plan, bytes))),
-                (Some(plan), _) => {
+                (Some(plan), failure) => {
                     note_mismatch(step, self.wanted.bucket, self.wanted.chunk);
                     self.has_doubts = true;
+                    self.has_met_io_error |= failure != CodingResult::WrongFragments;
                     if plan.parity().is_empty() {
                         return Some(Err(GatherFault::Unreadable));
                     }

@@ -4,7 +4,8 @@
 //!
 //! 1. Each home is asked which pieces it can confirm.
 //! 2. It is asked to make the others, within a window that adapts to its answers.
-//! 3. If a chunk turns out to be short, the homes of its key are asked whether they name it. If so, step 2 runs again.
+//! 3. If a chunk turns out to be short or unreadable, the homes of its key are asked whether they name it. If they name a
+//!    short one, step 2 runs again.
 //! 4. The strays that all homes have confirmed are dropped. `offer.rs` decides that.
 //!
 //! **Invariant**: all confirmations are given under one stamp. So the owner must drop this when the layout changes.
@@ -31,6 +32,7 @@ use crate::types::ids::{ChunkId, NodeId, ObjectKey, PartId};
 use crate::types::invariant::DeletionCheck;
 use crate::types::place::Place;
 use crate::types::storage::StoredChunk;
+use crate::wire::LEVEL_OF_0_6;
 use crate::wire::link::TRANSIT_US_MAX;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{OperationEvent, RESEND_MS};
@@ -237,6 +239,9 @@ impl PieceHandover {
         }
         if self.stage == Stage::Make && (self.scope == Scope::Count || self.has_made_all(step)) {
             self.outcome.has_given_up |= matches!(self.scope, Scope::Home(home) if self.silent.contains(&home));
+            for offer in self.offers.iter_mut().filter(|offer| offer.is_found_unreadable()) {
+                (offer.shortage, offer.is_unreadable) = (Some(Shortage::Unexplained), true);
+            }
             let asked = self.short_parts(step).into_iter();
             self.awaited = asked.flat_map(|(place, _)| step.buckets().homes_of(&place)).collect();
             (self.stage, self.questions, self.silent) = (Stage::Explain, QUESTIONS, BTreeSet::new());
@@ -409,7 +414,16 @@ impl PieceHandover {
                 (offer.shortage, offer.is_out_of_reach) = (Some(Shortage::Unexplained), true);
                 HomeState::Unknown
             }
-            // An unreadable chunk is never excused: the fault may be the home's, and an upload may yet name the chunk.
+            // A retry cannot mend fragments that do not fit together, but a leaving member must not abandon them. A home
+            // of release 0.5.0 gives the same answer for an I/O error or a fault of its codec.
+            MakeOutcome::Refused(Refusal::Damaged)
+                if !offer.is_plain
+                    && step.layout().is_serving(step.me())
+                    && (from == step.me() || step.membership().is_known_to_have(from, LEVEL_OF_0_6)) =>
+            {
+                HomeState::Unreadable
+            }
+            // Any other fault may pass, and an upload may yet name the chunk.
             MakeOutcome::Refused(_) => HomeState::Unknown,
         };
         if matches!(home.state, HomeState::Confirmed(_) | HomeState::Holds) {
@@ -449,9 +463,11 @@ impl PieceHandover {
             let place = step.buckets().place_of(&header.owner);
             let asked = place.map_or_else(Vec::new, |place| step.buckets().homes_of(&place));
             let silent_count = asked.iter().filter(|home| self.silent.contains(home)).count();
-            if offer.is_out_of_reach {
+            if offer.is_out_of_reach || offer.is_unreadable {
                 // An unreachable chunk is never dropped or abandoned here, so a majority of the key's homes will do.
-                let is_unnamed = offer.shortage != Some(Shortage::Named) && 2 * silent_count < asked.len().max(1);
+                // An unreadable one is kept as well, but needs all of them.
+                let is_answered = silent_count == 0 || !offer.is_unreadable && 2 * silent_count < asked.len();
+                let is_unnamed = offer.shortage != Some(Shortage::Named) && is_answered;
                 offer.shortage = is_unnamed.then_some(Shortage::Unnamed);
             } else if offer.shortage == Some(Shortage::Named) {
                 step.chunks_mut().pieces_mut().stats.short_chunks += 1;

@@ -20,6 +20,8 @@ pub(super) enum HomeState {
     Making(u64),
     /// The home has found too few pieces to make its own (rule E7).
     Short,
+    /// The home has found enough pieces, but they do not fit together (rule E7).
+    Unreadable,
     /// The home has its piece, but cannot confirm it because it abstains.
     Holds,
     Confirmed(ChecksumsDigest),
@@ -56,6 +58,8 @@ pub(super) struct Offer {
     pub(super) is_rechecked: bool,
     /// The chunk's missing pieces may still exist, because some members are away.
     pub(super) is_out_of_reach: bool,
+    /// The chunk may not be lost: enough of its pieces exist, but they do not fit together.
+    pub(super) is_unreadable: bool,
     /// The chunk has nothing to do with erasure codes: its homes keep copies, and this disk has no fragment of it.
     pub(super) is_plain: bool,
     /// A handover offers a plain copy that this disk keeps: as its home, or because a joint layout may be cancelled.
@@ -96,6 +100,7 @@ impl Offer {
             shortage: None,
             is_rechecked: false,
             is_out_of_reach: false,
+            is_unreadable: false,
             is_plain,
             is_kept: is_plain && is_handover && (is_joint || placement.is_home(step.me())),
             is_counted: false,
@@ -136,10 +141,19 @@ impl Offer {
         self.shortage.is_none() || self.strays().any(|stray| stray.piece == home.piece)
     }
 
+    /// Whether some homes lack their pieces, and each of them has found that the others do not fit together.
+    pub(super) fn is_found_unreadable(&self) -> bool {
+        let mut unconfirmed = self.homes.iter().filter(|home| !home.is_confirmed()).peekable();
+        unconfirmed.peek().is_some() && unconfirmed.all(|home| home.state == HomeState::Unreadable)
+    }
+
     /// Has the homes try once more if a short chunk is named, and returns whether it is. The write that an object names
     /// may have ended after their surveys, so only a later survey shows a loss (rule E7).
     pub(super) fn recheck_if_named(&mut self) -> bool {
-        let is_due = self.shortage == Some(Shortage::Named) && !self.is_out_of_reach && !self.is_rechecked;
+        let is_due = self.shortage == Some(Shortage::Named)
+            && !self.is_out_of_reach
+            && !self.is_unreadable
+            && !self.is_rechecked;
         if is_due {
             (self.shortage, self.is_rechecked) = (None, true);
             // The answers of the homes that were still making their pieces have been dropped meanwhile.

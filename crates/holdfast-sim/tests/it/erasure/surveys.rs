@@ -10,11 +10,10 @@ use holdfast_core::wire::piece_message::{PieceReply, PieceRequest};
 use holdfast_core::wire::request::{Answer, ReadFault, Request};
 
 use super::one_chunk::{
-    blind_read, body, chunk, coded, commit, convert, copied, edit, erase, fragment, happens, holdings, is_at_rest,
-    is_in_place, is_make, is_read, is_write, piece_request, pieces, wait_for, write, write_request,
+    blind_read, body, coded, commit, convert, copied, edit, erase, fragment, happens, holdings, is_at_rest,
+    is_in_place, is_make, is_read, is_write, piece_request, pieces, wait_for, write,
 };
 use super::reads::forge;
-use crate::members::MINUTE_MS;
 use crate::small_cluster::{SmallCluster, key, must_hold, node_at};
 
 /// Delays the surveys of `reader` to these members. No report arrives either, so the step of a conversion
@@ -218,14 +217,10 @@ fn a_faulty_codec_holds_up_a_conversion_although_no_object_names_the_chunk_yet()
 
 /// Old copies brought back k fragments of a collected chunk, and one of them was wrong.
 #[test]
-fn an_unreadable_chunk_holds_up_a_conversion_until_it_is_collected() {
+fn an_unreadable_chunk_holds_up_a_conversion_only_if_an_object_names_it() {
     for is_named in [false, true] {
         let (mut cluster, [a, b, c, d]) = coded::<2, 2, 4>(None);
-        let Request::WriteChunk(mut write) = write_request(chunk(), body()) else {
-            unreachable!()
-        };
-        write.commit_deadline_ms = cluster.now_at(a).wall_ms + MINUTE_MS;
-        assert_eq!(cluster.ask(a, Request::WriteChunk(write)), Answer::ChunkWritten);
+        write(&mut cluster, a);
         if is_named {
             commit(&mut cluster, a);
         }
@@ -233,11 +228,8 @@ fn an_unreadable_chunk_holds_up_a_conversion_until_it_is_collected() {
         erase(&mut cluster, a);
         erase(&mut cluster, b);
         convert(&mut cluster, a, 0, 0);
-        let within_ms = if is_named { MINUTE_MS } else { 45 * MINUTE_MS };
-        let has_ended = happens(&mut cluster, within_ms, |cluster| {
-            is_at_rest(cluster.nodes[a].0.layout())
-        });
+        let has_ended = happens(&mut cluster, 60_000, |cluster| is_at_rest(cluster.nodes[a].0.layout()));
         assert_eq!(has_ended, !is_named);
-        assert_eq!([c, d].map(|at| pieces(&cluster, at).len()), [usize::from(is_named); 2]);
+        assert_eq!([a, b, c, d].map(|at| pieces(&cluster, at).len()), [0, 0, 1, 1]);
     }
 }
