@@ -433,18 +433,18 @@ fn a_minority_does_not_serve_the_row_of_a_former_home_that_refills() {
         let place = Place::of(&BUCKET, "k", PARTITION_BITS);
         let list = Vec::from_iter(cluster.nodes[0].0.layout().preference_list(place.partition));
         let [a, b, c, d, e] = [0, 1, 2, 3, 4].map(|rank| list[rank].0 as usize - 1);
-        cluster.loses = |_, _, message| matches!(message, Message::Compare { .. }) || asked(message) == Some(&Report);
+        // Only this member's refill and handover stall. Another member that testified as a former home would fail the get.
+        cluster.delay(move |from, _, message| from == d && matches!(asked(message), Some(Report | Lacks(..))));
         cluster.wipe(d, true);
         cluster.pass_ms(10_000);
+        cluster.loses = |_, _, message| asked(message) == Some(&Report);
         let (bucket, from, to) = (BUCKET.id, BUCKET.n, 4);
         cluster
             .change(a, edits(&[Copies { bucket, from, to }]))
             .expect("chosen");
         write(cluster, a, object("k"));
-        cluster.loses = |_, _, message| {
-            matches!(message, Message::Compare { .. }) || matches!(asked(message), Some(Report | Lacks(..)))
-        };
         cluster.change(a, edits(&[Cancel])).expect("chosen");
+        cluster.loses = |_, _, _| false;
         cluster.pass_ms(20_000);
         for home in [a, b, c] {
             cluster.part(d, home);
@@ -452,7 +452,8 @@ fn a_minority_does_not_serve_the_row_of_a_former_home_that_refills() {
         }
         write(cluster, a, object("k"));
         assert_eq!(cluster.nodes[d].0.trust(), Trust::Filling);
-        assert!(stored_at(cluster, d, &place).is_some());
+        let kept = stored_at(cluster, d, &place).expect("the row of a former home");
+        assert_ne!(kept, stored_at(cluster, a, &place).expect("the current row"));
         let get = Get {
             settings: BucketSettings { sloppy: true, ..BUCKET },
             key: object("k").key,
@@ -460,11 +461,12 @@ fn a_minority_does_not_serve_the_row_of_a_former_home_that_refills() {
             bodies: WantedBodies::None,
             version: None,
         };
-        // Alone, the refilling member hears no testimony that could prevent its answer.
-        let beside_other = cluster.ask(e, Request::Get(get.clone()));
+        let [by_other, by_itself] = [e, d].map(|at| cluster.ask(at, Request::Get(get.clone())));
         cluster.isolate(d);
         let alone = cluster.ask(d, Request::Get(Get { r: Some(1), ..get }));
-        matches!((beside_other, alone), (Answer::ReadFailed(_), Answer::ReadFailed(_)))
+        [by_other, by_itself, alone]
+            .iter()
+            .all(|answer| matches!(answer, Answer::ReadFailed(_)))
     });
 }
 
