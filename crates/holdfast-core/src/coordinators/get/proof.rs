@@ -150,8 +150,10 @@ impl GetOp {
             Some(testimony) if self.versions.is_some() => Some(&testimony.owed),
             Some(testimony) => (!testimony.hinted.is_empty() && record.context().includes(&testimony.hinted))
                 .then_some(&testimony.owed),
-            // A non-home that refills a lost disk is assumed to hold a hint for all homes. It refuses surveys, but shows
-            // no rows from being a home. Another member counts only if the get has taken it as a stand-in.
+            // Until all members have handed over, a member without testimony may show a row that it keeps as a former home.
+            None if layout.is_joint() || layout.is_moving_chunks() => None,
+            // Otherwise a non-home that refills a lost disk, and so refuses surveys, is assumed to hold a hint for all
+            // homes. Another member counts only if the get has taken it as a stand-in.
             None => {
                 let facts = step.membership().gossip.facts_of(node);
                 let is_filling = facts.is_some_and(|facts| facts.trust == Trust::Filling);

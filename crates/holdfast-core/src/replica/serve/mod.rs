@@ -68,7 +68,7 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
                 }
                 None if envelope.header.request == RECALL_READ => serve_recall(step, &place, bodies),
                 None if is_past_damage => serve_recall_past_damage(step, &place),
-                None => serve_get(step, &place, known, bodies, to_merge || is_salvage),
+                None => serve_read(step, &place, known, bodies),
             });
             if matches!(result, Err(Refusal::Damaged)) {
                 note_damaged_read(step, place, to_merge);
@@ -174,24 +174,6 @@ fn serve_recall(step: &ReplicaStep<'_>, place: &Place, checked: WantedBodies) ->
         _ => Record::new(),
     };
     Ok(ReadResult::Recalled(Box::new(recollect(step, place, record))))
-}
-
-/// A refilling member refuses surveys, so a get takes whatever record it shows for a hint (rule Q6). It must therefore not
-/// show a row that it keeps as a former home. Repairs and salvages may still read that row.
-fn serve_get(
-    step: &ReplicaStep<'_>,
-    place: &Place,
-    known: Option<Digest>,
-    wanted: WantedBodies,
-    is_for_repair: bool,
-) -> Result<ReadResult, Refusal> {
-    if !is_for_repair && step.disk().trust().is_filling() {
-        let has_hint = step.hints().index().are_of(place.partition) && step.hints().read(place)?.is_some();
-        if !has_hint && step.rows().read_copy(place)?.is_some() {
-            return Err(Refusal::Abstains);
-        }
-    }
-    serve_read(step, place, known, wanted)
 }
 
 fn serve_read(
