@@ -13,7 +13,6 @@ use crate::replica::step::Step;
 use crate::types::context::Context;
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
-use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::quorum::{Vote, majority};
 use crate::types::record::Record;
@@ -145,21 +144,13 @@ impl GetOp {
     fn is_written_on_this_side(&self, step: &CoordinatorStep<'_>, survey: &HintSurvey) -> bool {
         let (layout, partition, n) = (step.layout(), self.place.partition, self.settings.copies());
         let homes = Vec::from_iter(layout.old_homes(partition, n));
-        let owed_by = |node: NodeId, record: &Record| match survey.testimony_of(node) {
+        let owed_by = |node: NodeId, record: &Record| {
+            // A member without testimony, such as one that refills its disk, may show a row that it keeps as a former home.
+            let testimony = survey.testimony_of(node)?;
             // When seeking the current version, trust the report: even a former home answers from its hints only.
-            Some(testimony) if self.versions.is_some() => Some(&testimony.owed),
-            Some(testimony) => (!testimony.hinted.is_empty() && record.context().includes(&testimony.hinted))
-                .then_some(&testimony.owed),
-            // Until all members have handed over, a member without testimony may show a row that it keeps as a former home.
-            None if layout.is_joint() || layout.is_moving_chunks() => None,
-            // Otherwise a non-home that refills a lost disk, and so refuses surveys, is assumed to hold a hint for all
-            // homes. Another member counts only if the get has taken it as a stand-in.
-            None => {
-                let facts = step.membership().gossip.facts_of(node);
-                let is_filling = facts.is_some_and(|facts| facts.trust == Trust::Filling);
-                let counts = node == step.me() || self.tally.get(node).is_some();
-                (is_filling && counts && !layout.is_home(node, partition, n)).then_some(&homes)
-            }
+            let is_hint =
+                self.versions.is_some() || !testimony.hinted.is_empty() && record.context().includes(&testimony.hinted);
+            is_hint.then_some(&testimony.owed)
         };
         let others = self.copies.iter().filter(|(node, _)| !homes.contains(node));
         let owed = Vec::from_iter(
