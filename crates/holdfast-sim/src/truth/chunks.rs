@@ -117,11 +117,11 @@ pub struct ChunksTruth {
     pub revived_parts: BTreeSet<PartId>,
     /// The chunks that a node has begun to remove.
     pub removed: BTreeSet<ChunkId>,
-    /// Each chunk with the members that have begun to remove it as garbage.
+    /// `(chunk, member)`: the member has begun to remove the chunk as garbage.
     pub collected_by: BTreeSet<(ChunkId, usize)>,
-    /// Each chunk with a member that had collected it and has asked for its bytes, and the source, which had not yet.
+    /// `(chunk, member, source)`: the member had removed the chunk, and then read it from a source that had not yet.
     pub asked_again: BTreeSet<(ChunkId, usize, usize)>,
-    /// Each chunk with those of these sources whose asker has then stored a piece of it again.
+    /// `(chunk, source)`: after a read in `asked_again` from this source, the reader has stored a piece of the chunk.
     pub refetched_from: BTreeSet<(ChunkId, usize)>,
     /// The buckets of which a node has stored a fragment.
     pub coded_buckets: BTreeSet<BucketId>,
@@ -135,7 +135,7 @@ impl ChunksTruth {
     }
 
     /// Whether a member has stored this chunk again, and had fetched it between its removal and the source's (rule E6).
-    /// A source that never removes the chunk does not count, because the collection has then missed it.
+    /// The source must have removed the chunk since. Otherwise garbage collection has missed it, which is a violation.
     #[must_use]
     pub fn was_refetched(&self, chunk: ChunkId) -> bool {
         let mut fetches = self.refetched_from.intersection(&self.collected_by);

@@ -423,7 +423,7 @@ impl PieceHandover {
             {
                 HomeState::Unreadable
             }
-            // Any other fault may pass, and an upload may yet name the chunk.
+            // Any other refusal may be transient, so the handover retries. An unfinished upload may still need the chunk.
             MakeOutcome::Refused(_) => HomeState::Unknown,
         };
         if matches!(home.state, HomeState::Confirmed(_) | HomeState::Holds) {
@@ -465,7 +465,7 @@ impl PieceHandover {
             let silent_count = asked.iter().filter(|home| self.silent.contains(home)).count();
             if offer.is_out_of_reach || offer.is_unreadable {
                 // An unreachable chunk is never dropped or abandoned here, so a majority of the key's homes will do.
-                // An unreadable one is kept as well, but needs all of them.
+                // An unreadable chunk is kept too, but counts as unnamed only if every home of its key has answered.
                 let is_answered = silent_count == 0 || !offer.is_unreadable && 2 * silent_count < asked.len();
                 let is_unnamed = offer.shortage != Some(Shortage::Named) && is_answered;
                 offer.shortage = is_unnamed.then_some(Shortage::Unnamed);

@@ -45,9 +45,9 @@ pub(crate) struct PieceWork {
     pub(crate) strays: Worklist,
     /// After a lost disk: the members that have compared their chunks with this node (rule E8).
     pub(crate) refilled_by: Option<BTreeSet<NodeId>>,
-    /// When the last of those members first reported, in monotonic microseconds.
+    /// When `refilled_by` last gained a member, in monotonic microseconds.
     pub(crate) last_report_us: u64,
-    /// The members whose records this node has compared since then.
+    /// The members with which this node has compared its records since `last_report_us`.
     pub(crate) records_from: BTreeSet<NodeId>,
     /// A member whose comparison the refill still needs, preferably one that is down.
     pub(crate) refill_awaits: Option<NodeId>,

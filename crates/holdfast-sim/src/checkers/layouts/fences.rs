@@ -128,7 +128,7 @@ pub struct Arrivals {
     pub arrived_us: u64,
     /// The last batch that the disk had written by then.
     pub last_write: WriteSeq,
-    /// The same for its latest arrival.
+    /// The last batch that the disk had written when the request last arrived.
     pub latest_write: WriteSeq,
     /// How many arrivals of a piece have not been acknowledged.
     pub unacknowledged: Cell<u32>,

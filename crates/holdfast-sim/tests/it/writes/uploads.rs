@@ -161,7 +161,7 @@ fn a_refused_completion_goes_to_no_further_home_when_time_is_short() {
 /// The first home outbid those rounds with the key's other writes, so between distant sites the request timed out.
 #[test]
 fn a_completion_that_a_round_has_refused_goes_to_no_further_home() {
-    // A single home that is read may have missed the upload, so the other homes are still asked.
+    // With R = 1, the refusing home may have missed the upload, so the forwarding node tries the other homes.
     for (strict, r, expected) in [(true, 1, 1), (false, 2, 1), (false, 1, 3)] {
         must_hold(four_nodes(None), |cluster, [a, _, _, other]| {
             let Request::Upload(Upload { mut step, .. }) = completion() else {
