@@ -335,7 +335,7 @@ impl MakePieceOp {
                     step.chunks_mut().pieces_mut().note_beyond_repair(self.wanted.id);
                     self.finish(step, MakeOutcome::Short)
                 }
-                Some(Err(GatherFault::Unreadable)) if gather.has_met_io_error() => self.fail(step, Refusal::Io),
+                Some(Err(GatherFault::Unreadable)) if gather.is_worth_retrying() => self.fail(step, Refusal::Io),
                 Some(Err(GatherFault::Unreadable)) => self.fail(step, Refusal::Damaged),
                 Some(Err(GatherFault::Away(_) | GatherFault::Busy)) => self.fail(step, Refusal::Absent),
                 None if now_us >= deadline_us => self.fail(step, Refusal::Absent),

@@ -87,11 +87,11 @@ impl Request {
         upload.settings.strict && matches!(upload.step, UploadStep::Abort { .. })
     }
 
-    /// Whether this closes an upload by a round, and reads enough homes to find every acknowledged step of that upload.
-    pub(crate) const fn is_closing_by_quorum(&self) -> bool {
+    /// Whether this is a step of an upload that reads enough homes to find every acknowledged step before it.
+    pub(crate) const fn reads_upload_by_quorum(&self) -> bool {
         let Self::Upload(upload) = self else { return false };
         let BucketSettings { strict, n, r, w, .. } = upload.settings;
-        upload.needs_round() && (strict || r.saturating_add(w) > n)
+        strict || r.saturating_add(w) > n
     }
 
     /// Whether a node needs a go-ahead before it executes this request for another node (rule D7). A late write would

@@ -56,8 +56,8 @@ impl GatherInParts {
         self.present.wake_us(now_us)
     }
 
-    pub(in crate::bodies) const fn has_met_io_error(&self) -> bool {
-        self.present.has_met_io_error
+    pub(in crate::bodies) const fn is_worth_retrying(&self) -> bool {
+        self.present.is_worth_retrying
     }
 
     /// Like [`Gather::handle`].
@@ -66,7 +66,7 @@ impl GatherInParts {
             Ok(part) => self.earlier.push(part),
             Err(GatherFault::Short) if self.halve(step) => {}
             Err(GatherFault::Short) if self.has_skipped_own_piece(step) => {
-                self.present.has_met_io_error = true;
+                self.present.is_worth_retrying = true;
                 return Some(Err(GatherFault::Unreadable));
             }
             Err(fault) => return Some(Err(fault)),

@@ -92,7 +92,7 @@ pub(super) struct Gather {
     /// Some pieces that this read cannot use may be intact, so its failure does not prove that the chunk is lost.
     has_doubts: bool,
     /// A piece or an index entry had an I/O error, or the codec may have erred, so a retry may succeed.
-    has_met_io_error: bool,
+    is_worth_retrying: bool,
     has_met_conflict: bool,
     /// A piece is unusable because of a checksum mismatch, so its other blocks may be intact.
     has_met_damage: bool,
@@ -120,7 +120,7 @@ impl Gather {
             sources,
             unusable: Vec::new(),
             has_doubts: false,
-            has_met_io_error: false,
+            is_worth_retrying: false,
             has_met_conflict: false,
             has_met_damage: false,
             hedges: 0,
@@ -214,7 +214,7 @@ impl Gather {
                 (Some(plan), failure) => {
                     note_mismatch(step, self.wanted.bucket, self.wanted.chunk);
                     self.has_doubts = true;
-                    self.has_met_io_error |= failure != CodingResult::WrongFragments;
+                    self.is_worth_retrying |= failure != CodingResult::WrongFragments;
                     if plan.parity().is_empty() {
                         return Some(Err(GatherFault::Unreadable));
                     }
@@ -272,7 +272,7 @@ impl Gather {
                 Ok(held) => self.take_held(step, node, held),
                 Err(Refusal::Damaged) => {}
                 Err(Refusal::Overloaded) => self.survey.note_disturbance(),
-                Err(_) => (self.has_doubts, self.has_met_io_error) = (true, true),
+                Err(_) => (self.has_doubts, self.is_worth_retrying) = (true, true),
             },
             _ => {}
         }
@@ -306,7 +306,7 @@ impl Gather {
             }
             other => {
                 self.has_doubts |= other != Err(Refusal::Damaged);
-                self.has_met_io_error |= other == Err(Refusal::Io);
+                self.is_worth_retrying |= other == Err(Refusal::Io);
                 self.has_met_damage |= other == Err(Refusal::Damaged);
                 self.exclude(node, piece);
             }

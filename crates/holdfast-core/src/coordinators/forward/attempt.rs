@@ -156,9 +156,15 @@ impl ForwardAttempt {
         is_up: impl Fn(NodeId) -> bool,
     ) -> bool {
         let is_likely_repeated = match fault {
-            // A quorum has answered for all homes. Another home would only add a round, which the first one outbids.
-            WriteFault::NoSuchUpload if request.is_closing_by_quorum() => return true,
-            // A single home may have missed the object of a repeated completion, or be unable to read it.
+            // Every other home would refuse the write for the same reason.
+            WriteFault::Unmet(_)
+            | WriteFault::RequestIdReused
+            | WriteFault::NeedsUpgrade
+            | WriteFault::BucketDeleting
+            | WriteFault::BucketDeleted
+            | WriteFault::SettingsChanged => return true,
+            WriteFault::NoSuchUpload if request.reads_upload_by_quorum() => return true,
+            // Fewer homes than a quorum were read, and they may have missed the upload or its object.
             WriteFault::NoSuchUpload => self.refusals > 1,
             // A whole read has a gap (rule V8), and the forwarding node misses the same members.
             WriteFault::Unavailable {

@@ -216,29 +216,15 @@ impl Operation<CoordinatorLayer> for ForwardOp {
             self.origin.answer(step, answer);
             return Progress::Done;
         };
-        match fault {
-            WriteFault::Unmet(_) => return self.fail(step, false, fault),
-            // Fail at once, because every other home would refuse the write for the same reason.
-            WriteFault::RequestIdReused
-            | WriteFault::NeedsUpgrade
-            | WriteFault::BucketDeleting
-            | WriteFault::BucketDeleted => return self.fail(step, self.attempt.asked() > 1, fault),
-            _ => {}
-        }
         self.attempt.refused();
-        // The refusing home has changed nothing, but an earlier home that never answered may have.
-        let may_have_begun = self.attempt.asked() > self.attempt.refusals();
-        // Old settings never come back, so only the front end can help, by reading the bucket again (rule V4).
-        if fault == WriteFault::SettingsChanged {
-            return self.fail(step, may_have_begun, fault);
-        }
-        // No layout reopens an upload, so the homes are not all asked again. Those that are left are still asked, because
-        // one of them may hold the object of a repeated completion.
-        if fault != WriteFault::NoSuchUpload && self.begins_again(step) {
-            return Progress::Done;
-        }
+        // An earlier home that never answered may have begun the write, unless a round has ruled that out (rule C8).
+        let may_have_begun = self.attempt.asked() > self.attempt.refusals() && !matches!(fault, WriteFault::Unmet(_));
         if (self.attempt).is_final_refusal(step.now(), &self.request.what, &fault, |node| step.is_up(node)) {
             return self.fail(step, may_have_begun, fault);
+        }
+        // No layout reopens an upload, so the homes that have found it closed are not asked again.
+        if fault != WriteFault::NoSuchUpload && self.begins_again(step) {
+            return Progress::Done;
         }
         if self.attempt.has_untried() && self.attempt.candidates().any(|home| step.is_up(home)) {
             return self.try_next(step);

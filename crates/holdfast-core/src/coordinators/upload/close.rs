@@ -1,6 +1,7 @@
 //! Closes an upload together with a write of its key: a completion, or an abort in a strict bucket.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::coordinators::CoordinatorStep;
@@ -138,18 +139,17 @@ impl UploadOp {
         if let Some(suspended) = step.await_rows(Load::row(Space::Rows, &place.row_key())) {
             return suspended;
         }
-        let request = RequestId(self.upload.0);
-        let own = step.rows().read_copy(&place).ok().flatten().map(|copy| copy.record);
-        let own = own.filter(|record| record.find_request(request).is_some());
         let needs_round = self.settings.strict || matches!(self.goal, Goal::Complete { condition: Some(_), .. });
         match self.info() {
             Some(info) if needs_round => self.complete(step, info),
-            // The repair may have missed the homes that have replaced the object, so R homes must confirm the own copy.
-            Some(_) if own.is_some() => {
-                self.object = own;
+            // The repair may have missed the homes that have the object, or have replaced it, so R homes decide.
+            Some(_) => {
+                let own = step.rows().read_copy(&place).ok().flatten();
+                self.object = Some(own.map(|copy| copy.record).unwrap_or_default());
+                self.holds_object = self.has_found_object();
                 self.ask_anew(step)
             }
-            _ => self.fail(step, WriteFault::NoSuchUpload),
+            None => self.fail(step, WriteFault::NoSuchUpload),
         }
     }
 
@@ -164,11 +164,19 @@ impl UploadOp {
         }
     }
 
+    fn has_found_object(&self) -> bool {
+        (self.object.as_ref()).is_some_and(|object| object.find_request(RequestId(self.upload.0)).is_some())
+    }
+
     pub(super) fn complete_unless_replaced(&mut self, step: &mut CoordinatorStep<'_>, info: UploadInfo) -> Progress {
-        let request = RequestId(self.upload.0);
-        match self.object.as_ref().and_then(|object| object.find_request(request)) {
-            Some(_) => self.complete(step, info),
-            None => self.fail(step, WriteFault::NoSuchUpload),
+        match (self.has_found_object(), self.holds_object) {
+            (true, true) => self.complete(step, info),
+            // This home would give the body a second sibling, so a home that has the object must continue its write.
+            (true, false) => {
+                let (needed, reached, down) = (1, 0, Vec::new());
+                self.fail(step, WriteFault::Unavailable { needed, reached, down })
+            }
+            (false, _) => self.fail(step, WriteFault::NoSuchUpload),
         }
     }
 }

@@ -96,6 +96,8 @@ pub(crate) struct UploadOp {
     was_completed: bool,
     /// The merged copies of that object's record. Set once the read repair has ended, and R homes are being read.
     object: Option<Record>,
+    /// Whether this node's own copy had that object after the read repair.
+    holds_object: bool,
     /// The upload's creation time. Set once the homes are being warned that an old upload is completed (rule X1).
     announced_ms: Option<u64>,
 }
@@ -162,6 +164,7 @@ impl UploadOp {
             answered: false,
             was_completed: false,
             object: None,
+            holds_object: false,
             announced_ms: None,
         })
     }
@@ -194,6 +197,7 @@ impl UploadOp {
             answered: false,
             was_completed: false,
             object: None,
+            holds_object: false,
             announced_ms: None,
         }
     }

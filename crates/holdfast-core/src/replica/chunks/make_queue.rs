@@ -74,48 +74,54 @@ struct LaneState {
     reading: BTreeMap<PieceId, u32>,
 }
 
+/// A piece that waits or has begun.
+#[derive(Default)]
+struct PendingPiece {
+    /// The operations of members that have asked for the piece.
+    askers: BTreeSet<(NodeId, OpId)>,
+    /// Its chunk has changed on this disk since the piece was asked for.
+    has_changed: bool,
+    /// Its chunk has been collected as garbage since the piece was asked for.
+    is_collected: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct MakeQueue {
-    /// The operations of members that have asked for each waiting or begun piece.
-    askers: BTreeMap<PieceId, BTreeSet<(NodeId, OpId)>>,
-    /// The waiting or begun pieces whose chunk has changed on this disk since they were asked for.
-    changed: BTreeSet<PieceId>,
-    /// The waiting or begun pieces whose chunk has been collected as garbage since they were asked for.
-    collected: BTreeSet<PieceId>,
+    pending: BTreeMap<PieceId, PendingPiece>,
     lanes: [LaneState; 2],
 }
 
 impl MakeQueue {
     pub(crate) fn contains(&self, id: PieceId) -> bool {
-        self.askers.contains_key(&id)
+        self.pending.contains_key(&id)
     }
 
     /// Adds a requester to a pending request for the same piece. Returns false if there is none.
     pub(crate) fn join(&mut self, id: PieceId, asker: (NodeId, OpId)) -> bool {
-        self.askers.get_mut(&id).map(|askers| askers.insert(asker)).is_some()
+        (self.pending.get_mut(&id).map(|piece| piece.askers.insert(asker))).is_some()
     }
 
-    fn asked_of(&self, partition: Partition, chunk: ChunkId) -> Vec<PieceId> {
-        let asked = self.askers.range(PieceId::of_copy(partition, chunk)..);
-        asked.map(|(id, _)| *id).take_while(|id| id.chunk == chunk).collect()
+    fn pieces_of(&mut self, partition: Partition, chunk: ChunkId) -> impl Iterator<Item = &mut PendingPiece> {
+        let later = self.pending.range_mut(PieceId::of_copy(partition, chunk)..);
+        later.map_while(move |(id, piece)| (id.chunk == chunk).then_some(piece))
     }
 
     /// Notes that a piece of a chunk has been written to this disk or removed from it.
     pub(super) fn note_change(&mut self, partition: Partition, chunk: ChunkId) {
-        self.changed.extend(self.asked_of(partition, chunk));
+        (self.pieces_of(partition, chunk)).for_each(|piece| piece.has_changed = true);
     }
 
     /// Notes that this disk begins to remove a chunk as garbage.
     pub(super) fn note_collected(&mut self, partition: Partition, chunk: ChunkId) {
-        self.collected.extend(self.asked_of(partition, chunk));
+        (self.pieces_of(partition, chunk)).for_each(|piece| piece.is_collected = true);
     }
 
     pub(crate) fn is_collected(&self, id: PieceId) -> bool {
-        self.collected.contains(&id)
+        self.pending.get(&id).is_some_and(|piece| piece.is_collected)
     }
 
     pub(crate) fn has_changed(&self, id: PieceId) -> bool {
-        self.changed.contains(&id)
+        self.pending.get(&id).is_some_and(|piece| piece.has_changed)
     }
 
     pub(crate) fn has_room(&self, lane: MakeLane) -> bool {
@@ -123,7 +129,7 @@ impl MakeQueue {
     }
 
     pub(crate) fn push(&mut self, lane: MakeLane, asker: (NodeId, OpId), request: MakeRequest) {
-        self.askers.insert(request.wanted.id, BTreeSet::from([asker]));
+        self.pending.entry(request.wanted.id).or_default().askers.insert(asker);
         let waiting = &mut self.lanes[lane as usize].waiting;
         if request.is_urgent {
             waiting.push_front(request);
@@ -156,8 +162,6 @@ impl MakeQueue {
     pub(crate) fn finish(&mut self, lane: MakeLane, id: PieceId) -> BTreeSet<(NodeId, OpId)> {
         self.end_reading(lane, id);
         self.lanes[lane as usize].begun.remove(&id);
-        self.changed.remove(&id);
-        self.collected.remove(&id);
-        self.askers.remove(&id).unwrap_or_default()
+        self.pending.remove(&id).unwrap_or_default().askers
     }
 }

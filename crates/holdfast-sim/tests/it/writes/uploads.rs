@@ -45,6 +45,10 @@ pub(crate) fn create(cluster: &mut SmallCluster, at: usize, settings: BucketSett
 }
 
 fn completion() -> Request {
+    completion_in(settings(2))
+}
+
+fn completion_in(settings: BucketSettings) -> Request {
     let PutValue::Object {
         etag,
         headers,
@@ -61,7 +65,12 @@ fn completion() -> Request {
         manifest,
         condition: None,
     };
-    upload(settings(2), step)
+    upload(settings, step)
+}
+
+/// The settings of a bucket whose reads may miss an acknowledged write, so that one home's refusal is not final.
+fn reading_one_home() -> BucketSettings {
+    BucketSettings { r: 1, ..settings(2) }
 }
 
 pub(crate) fn complete(cluster: &mut SmallCluster, at: usize) {
@@ -120,6 +129,28 @@ fn a_repeated_completion_on_an_outdated_home_replaces_no_later_write() {
     });
 }
 
+/// A home had missed a completion, and its read repair reached nobody. It took its own empty copy for proof that the
+/// object had been replaced, and answered the client's retry with `NoSuchUpload`.
+#[test]
+fn a_home_that_has_missed_a_completion_does_not_call_its_object_gone() {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
+        create(cluster, a, settings(2));
+        cluster.isolate(c);
+        complete(cluster, a);
+        cluster.loses = |_, _, message| {
+            matches!(
+                message,
+                Message::Read { to_merge: true, .. } | Message::Write(_) | Message::Pull { .. }
+            )
+        };
+        cluster.join(a, c);
+        cluster.join(b, c);
+        let answer = cluster.ask(c, completion());
+        assert!(row_of(cluster, c, Space::Rows, &place("k")).is_none());
+        matches!(answer, Answer::WriteFailed(error) if error.fault.may_be_cured())
+    });
+}
+
 /// Each home answered a late repetition of a completion with `NoSuchUpload`. After each change of the layout the forwarding
 /// node asked them all again, so a series of changes made the request time out.
 #[test]
@@ -129,7 +160,7 @@ fn changes_of_the_layout_do_not_delay_the_refusal_of_a_completion() {
         complete(cluster, a);
         must_put(cluster, 1, a, value("later"));
         cluster.delay(|_, _, message| matches!(message, Message::ForwardReply { .. }));
-        cluster.begin(7, other, completion());
+        cluster.begin(7, other, completion_in(reading_one_home()));
         for round in 1..=3 {
             let settings = LayoutSettings {
                 move_bytes_per_s: round << 20,
