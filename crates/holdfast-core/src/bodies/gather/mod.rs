@@ -91,7 +91,7 @@ pub(super) struct Gather {
     unusable: Vec<(NodeId, Piece)>,
     /// Some pieces that this read cannot use may be intact, so its failure does not prove that the chunk is lost.
     has_doubts: bool,
-    /// A piece or an index entry had an I/O error, or the codec may have erred, so a retry may succeed.
+    /// A member refused a read for another reason than damage, or the codec may have erred, so a retry may succeed.
     is_worth_retrying: bool,
     has_met_conflict: bool,
     /// A piece is unusable because of a checksum mismatch, so its other blocks may be intact.
@@ -306,7 +306,7 @@ impl Gather {
             }
             other => {
                 self.has_doubts |= other != Err(Refusal::Damaged);
-                self.is_worth_retrying |= other == Err(Refusal::Io);
+                self.is_worth_retrying |= matches!(other, Err(refusal) if refusal != Refusal::Damaged);
                 self.has_met_damage |= other == Err(Refusal::Damaged);
                 self.exclude(node, piece);
             }
