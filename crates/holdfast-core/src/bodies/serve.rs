@@ -99,11 +99,10 @@ pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
         return;
     }
     let (work, mut batch) = (step.chunks().pieces(), Batch::default());
-    // The last comparison skips a member that is down, which counts as a loss itself, and cannot be removed before the end.
-    let has_compared = |node| work.records_from.contains(&node) || !step.is_up(node);
-    let awaited = work.refilled_by.as_ref().and_then(|members| {
-        awaited_member(step, |node| members.contains(&node)).or_else(|| awaited_member(step, has_compared))
-    });
+    let awaited = work
+        .refilled_by
+        .as_ref()
+        .and_then(|members| awaited_member(step, members).or_else(|| awaited_member(step, &work.records_from)));
     match (&work.refilled_by, work.refill_ends_in, step.disk().trust().is_filling()) {
         (None, _, true) | (_, Some(_), true) => {
             batch.put(Space::Meta, REFILLING_KEY.to_vec(), Bytes::new());
@@ -132,14 +131,13 @@ pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
 /// that home's rows. A member reports only once it has delivered such hints, so a later comparison finds the record.
 pub(crate) fn awaits_records_of(step: &ReplicaStep<'_>, member: NodeId) -> bool {
     let work = step.chunks().pieces();
-    let has_all_reports = (work.refilled_by.as_ref())
-        .is_some_and(|members| awaited_member(step, |node| members.contains(&node)).is_none());
+    let has_all_reports = (work.refilled_by.as_ref()).is_some_and(|members| awaited_member(step, members).is_none());
     has_all_reports && !work.records_from.contains(&member)
 }
 
 /// A member whose comparison the refill still needs, preferably one that is down. Such a member may hold the last copy
 /// of a chunk, so the refill lasts until it returns or is removed. Codes make no exception, because small chunks are copied.
-fn awaited_member(step: &ReplicaStep<'_>, is_done: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<NodeId> {
     let layout = step.layout();
     // A spare's refill waits for nobody, because it is the home of no piece. With hints, a refilling spare counts as a
     // loss, which would block the replacement of the dead member that it waits for.
@@ -149,6 +147,6 @@ fn awaited_member(step: &ReplicaStep<'_>, is_done: impl Fn(NodeId) -> bool) -> O
     let mut draining = layout.with_role(MemberRole::Leaving);
     draining.retain(|node| !layout.is_spare_or_drained_spare(*node));
     let holders = layout.serving().map(|member| member.id).chain(draining);
-    let awaited = holders.filter(|node| *node != step.me() && !is_done(*node));
+    let awaited = holders.filter(|node| *node != step.me() && !members.contains(node));
     awaited.min_by_key(|node| step.is_up(*node))
 }

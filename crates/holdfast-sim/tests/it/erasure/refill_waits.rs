@@ -108,6 +108,25 @@ fn a_refill_includes_a_record_that_a_hint_brings_to_another_home() {
     });
 }
 
+/// A member that failed after its report was skipped, although only it may have a record of the lost disk. The refill
+/// ended, so that member could be removed without `--give-up`.
+#[test]
+fn a_refill_awaits_a_member_that_fails_before_the_last_comparison() {
+    must_hold((SmallCluster::new(4), roles()), |cluster, [a, b, c, stand_in]| {
+        cluster.loses = |_, _, message| is_report(message);
+        cluster.wipe(a, true);
+        cluster.pass_ms(5 * MINUTE_MS);
+        cluster.delay(move |from, to, message| (from, to) == (a, b) && matches!(message, Message::Compare { .. }));
+        cluster.loses = |_, _, _| false;
+        assert!(!ends(cluster, a));
+        cluster.isolate(b);
+        cluster.end_delays();
+        let has_waited = !ends(cluster, a) && cluster.nodes[a].0.refill_awaits() == Some(node_at(b));
+        [a, c, stand_in].into_iter().for_each(|other| cluster.join(b, other));
+        has_waited && ends(cluster, a)
+    });
+}
+
 /// The last comparison of records must not wait for a member that only lacks room for this node's records.
 #[test]
 fn a_full_member_that_has_missed_a_write_does_not_prolong_a_refill() {
