@@ -198,11 +198,11 @@ def refill(trial: Trial, keys: int) -> Figures:
 
 CATCH_UPS: dict[str, Callable[[Trial], Figures]] = {
     **{
-        f"{'overwritten' if overwrites else 'missed'}-{kib}k": CatchUp(count, kib, overwrites=overwrites)
+        f"{'overwritten' if overwrites else 'missed'}-{kib}k{suffix}": CatchUp(count, kib, mbit, mbit, overwrites=overwrites, disks=disks)
+        for suffix, disks, mbit in (("", 1, 50), ("-disks", 3, 20))
         for overwrites in (False, True)
         for count, kib in ((2000, 1), (300, 30), (200, 100))
     },
-    "missed-disks": CatchUp(300, 30, up_mbit=20, down_mbit=20, disks=3),
     # A home line. Both other sites have such an uplink, so a share above 1 is possible.
     "missed-thin-link": CatchUp(750, 30, up_mbit=5, round_trip_ms=40, share=(0.7, 0.9)),
     "missed-long-link": CatchUp(1200, 100, round_trip_ms=200, share=(0.4, 0.8)),
