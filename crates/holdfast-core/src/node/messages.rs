@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::NodeDispatch;
 use crate::anti_entropy::comparisons::compare::answer::{load_for_answer, serve_compare};
 use crate::anti_entropy::damage::chunk_repair::ChunkRepairOp;
+use crate::anti_entropy::pull::defers_comparison;
 use crate::anti_entropy::pull::serve::{load_for_pull, serve_pull};
 use crate::bodies::remove::{load_for_removal, serve_removal};
 use crate::bodies::serve::{load_for_piece, serve_piece};
@@ -25,9 +26,11 @@ use crate::types::fingerprint::KeyRange;
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Tick};
 use crate::types::response_times::DiskWork;
-use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, WriteSeq};
+use crate::types::storage::{
+    Batch, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, Space, WriteSeq,
+};
 use crate::wire::load::{KeyRows, Load, LoadToken};
-use crate::wire::message::{Envelope, Message, ReadResult, Refusal};
+use crate::wire::message::{ComparisonSubject, Envelope, Message, ReadResult, Refusal};
 use crate::wire::operation::OperationEvent;
 use crate::wire::piece_message::{PieceReply, PieceRequest};
 use crate::wire::request::{ClientRequest, PAST_DAMAGE};
@@ -184,6 +187,14 @@ impl NodeDispatch<'_> {
                 op,
                 ask: GcRequest::Remove(ranges),
             } => serve_removal(self.step.replica_mut(), from, op, &ranges),
+            Message::Compare {
+                op,
+                what: ComparisonSubject::Rows(Space::Rows),
+                ..
+            } if defers_comparison(self.step.anti_entropy_mut(), from) => {
+                let result = Err(Refusal::NotReadYet);
+                self.step.reply(from, Message::CompareReply { op, result });
+            }
             Message::Compare {
                 op,
                 what,

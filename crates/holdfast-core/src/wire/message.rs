@@ -426,7 +426,7 @@ pub enum Refusal {
     Malformed,
     /// The node has too many requests in flight.
     Overloaded,
-    /// The node has not finished the scan of its disk that follows a start (rule A2).
+    /// The node has not finished the scan of its disk that follows a start (rule A2), or is pulling from the asker (rule A3).
     NotReadYet,
     /// The node abstains, because its disk may have forgotten acknowledged writes (rules S1, S2). It may still have
     /// stored what it was sent.

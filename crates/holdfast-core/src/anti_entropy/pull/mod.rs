@@ -46,10 +46,16 @@ const SILENCE_US_MAX: u64 = 3_000_000;
 
 #[derive(Default)]
 pub(super) struct Pulls {
-    /// The operations whose offers this node is working on, so that a repeated offer begins no second pull.
-    askers: BTreeSet<(NodeId, OpId)>,
+    /// The holder for each operation whose offer this node is working on, so that a repeated offer begins no second pull.
+    askers: BTreeMap<(NodeId, OpId), NodeId>,
     /// The keys that are being fetched, by the id of their pull, and whether their holder is far.
     claims: BTreeMap<OpId, (BTreeSet<Place>, bool)>,
+}
+
+/// Whether a far member's comparison should wait, because this node is pulling from that member. The comparison would
+/// only list and offer the records that are on their way already. A pull needs no comparison to end, so this cannot deadlock.
+pub(crate) fn defers_comparison(step: &AntiEntropyStep<'_>, member: NodeId) -> bool {
+    step.is_far(member) && step.anti_entropy.pulls.askers.values().any(|holder| *holder == member)
 }
 
 /// Whether a member has not answered for so long that a message was lost. Time on a link does not count (rule Z1).
@@ -78,7 +84,7 @@ struct PullOp {
 
 impl PullOp {
     fn spawn(step: &mut AntiEntropyStep<'_>, holder: NodeId, asker: (NodeId, OpId), offered: Vec<(Place, Digest)>) {
-        if !step.anti_entropy.pulls.askers.insert(asker) {
+        if step.anti_entropy.pulls.askers.insert(asker, holder).is_some() {
             return;
         }
         // An unconfirmed disk answers no reads, so a stand-in must keep its hints (rule H3). A full one would fetch in vain.

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use holdfast_core::config::MESSAGE_LIFE_MS;
 use holdfast_core::node::Input;
+use holdfast_core::types::comparison::ComparisonReason;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::PEER_LEVEL_MIN;
@@ -98,6 +99,30 @@ fn each_missed_body_crosses_once_and_no_outdated_one() {
     assert_eq!(count_missing(&cluster, 2), 0);
     assert_eq!(crossed.borrow().len(), KEYS as usize);
     assert!(crossed.borrow().iter().all(|body| body.starts_with(b"new")));
+}
+
+/// The holder listed and offered every key that the home was pulling from it, which cost a third of an object of 1 KiB.
+#[test]
+fn a_far_holder_compares_only_after_the_home_has_pulled() {
+    let mut cluster = after_an_absence();
+    cluster.feed(2, Input::Pinged(node_at(0), 20_000));
+    cluster.loses = |from, _, message| from == 0 && matches!(message, Message::Compare { .. });
+    let offers = Rc::new(RefCell::new(0));
+    let seen = Rc::clone(&offers);
+    cluster.delay(move |from, to, message| {
+        *seen.borrow_mut() += usize::from((from, to) == (0, 2) && matches!(message, Message::Pull { .. }));
+        is_batch(message)
+    });
+    cluster.join(0, 2);
+    cluster.pass_whole_ms(500);
+    assert!(!cluster.delayed.is_empty());
+    cluster.loses = |_, _, _| false;
+    cluster.pass_whole_ms(2_000);
+    assert_eq!(*offers.borrow(), 0);
+    cluster.end_delays();
+    cluster.pass_ms(10_000);
+    assert_eq!(count_missing(&cluster, 2), 0);
+    assert_eq!(cluster.comparison(0, 2, ComparisonReason::CatchUp), None);
 }
 
 /// Overwritten keys leave the counts equal, so each range of 16 keys cost a round trip of its own.

@@ -47,7 +47,7 @@ use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 /// A comparison's pause after a range that needs no request, in milliseconds, so that other work gets its turn.
 const PAUSE_MS: u64 = 1;
 
-/// Pause before a node is asked again that has not read its own disk yet, in milliseconds.
+/// Pause before a node is asked again that has not read its own disk yet, or is still pulling, in milliseconds.
 const NOT_READ_WAIT_MS: u64 = 500;
 
 /// A comparison resends an unanswered request this often before it gives up.
