@@ -108,13 +108,14 @@ impl ComparisonReport {
             other => format!("({other})"),
         };
         let state = match self.state.as_str() {
+            "due" if self.in_ms == Some(0) => "due now, and waiting for its turn".to_owned(),
             "due" => format!(
                 "next try in {}",
                 duration_text(self.in_ms.unwrap_or(0).saturating_add(999))
             ),
             "deliveries" => format!("next try when {third} has delivered the writes that it holds for others"),
             "partner" => format!("next try after its comparison with {third}"),
-            "old_writes" => "next try when no write to the lost disk can still be under way".to_owned(),
+            "old_writes" => "next try within minutes, when delayed writes to the lost disk have expired".to_owned(),
             "handover" => format!("next try when {node} has moved its data"),
             "gossip" => format!("next try when {member} has reported its state"),
             "records" => "next try after the records".to_owned(),

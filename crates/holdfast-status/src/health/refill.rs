@@ -24,7 +24,7 @@ impl ClusterHealth<'_> {
     pub(super) fn refill_finding(&self, member: &MemberStatus) -> Option<HealthFinding> {
         self.is_refilling(member).then(|| {
             let progress = self
-                .refill_check()
+                .refill_check(member)
                 .unwrap_or_else(|| how_far(self.refill_progress(member)));
             let cause = match (self.is_rolled_back(member), self.has_disks()) {
                 _ if self.is_last_copy(member) => "was salvaged",
@@ -48,8 +48,9 @@ impl ClusterHealth<'_> {
         })
     }
 
-    /// What follows once a refill has as many records as its sources. That takes minutes, and no figure describes it.
-    fn refill_check(&self) -> Option<String> {
+    /// What follows once a refill has as many records as its sources. That takes minutes, and no figure describes it. The
+    /// chunks begin to arrive meanwhile, so the size of the store shows the progress.
+    fn refill_check(&self, member: &MemberStatus) -> Option<String> {
         let records = self.moving_records();
         let is_down = |member: &&MemberStatus| !member.up && self.layout.is_serving(member.id);
         let down = Vec::from_iter(
@@ -63,8 +64,10 @@ impl ClusterHealth<'_> {
             [] => String::new(),
             names => format!(", and may have to wait for the return of {}", join_names(names)),
         };
+        let growing = self.progress_by_size(member).filter(|size| size.left_s.is_some());
+        let chunks = growing.map_or_else(String::new, |size| format!(". By size{}", how_far(Some(size))));
         (records.wanted > 0 && records.copied >= records.wanted)
-            .then(|| format!(". It now checks that no record is missing{wait}"))
+            .then(|| format!("{chunks}. It now checks that no record is missing{wait}"))
     }
 
     /// The finding for a member that has its records back, but not all its chunks (rule E8). It may also have lost

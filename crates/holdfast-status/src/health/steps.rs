@@ -266,7 +266,7 @@ impl Awaited {
         match self {
             Self::ConfirmedFailure => "wait a few seconds until the failure is confirmed",
             Self::Retry => "wait a minute",
-            Self::Refill => "wait until the refill has ended",
+            Self::Refill => "wait until the refill has ended, or the status says that it cannot",
             Self::Removal => "do what `holdfast cluster status` says until no member is down",
             Self::NewDisks => "wait until each new disk has joined",
             Self::AdmittedNodes => "wait until each admitted node has joined",

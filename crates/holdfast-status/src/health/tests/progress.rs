@@ -77,6 +77,18 @@ fn a_refill_that_has_its_records_says_what_is_left() {
     }
 }
 
+/// Chunks arrived for minutes while the records were checked, and the status showed no figure for them.
+#[test]
+fn a_refill_that_has_its_records_follows_the_chunks_while_they_arrive() {
+    let mut story = Story::of(3).with_stores([3_000, 10_000, 10_000]);
+    story.view.soundness = Trust::Filling;
+    story.copy_records(600);
+    story.mentions(Warning, Degraded, "from the other nodes. It now checks");
+    story.report(1).refill_bytes_per_s = 200;
+    let figure = "from the other nodes. By size: 30 % done, about 35 s left. It now checks";
+    story.mentions(Warning, Degraded, figure);
+}
+
 #[test]
 fn a_refill_of_chunks_follows_the_store() {
     let mut story = Story::of(3).with_stores([10_000, 3_000, 10_000]);

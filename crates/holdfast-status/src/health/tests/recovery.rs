@@ -227,7 +227,10 @@ fn nobody_waits_for_a_refill_that_no_majority_can_confirm() {
     story.proposes(None, "--as-last-copy");
     assert!(story.diagnosis().advice.steps().all(|step| step.kind != StepKind::Wait));
     story.report(1).lacks_registry = Some(false);
-    story.proposes(None, "wait until the refill has ended. Otherwise stop every server");
+    story.proposes(
+        None,
+        "wait until the refill has ended, or the status says that it cannot. Otherwise stop every server",
+    );
     story.report(1).is_rolled_back = false;
     story.proposes(None, "restart node-1 once with `--disk-lost=give-up`");
 }
