@@ -180,6 +180,22 @@ fn what_stand_ins_took_is_asked_of_reads_only_at_the_end() {
 }
 
 #[test]
+fn a_collected_tombstone_may_return_only_below_a_later_write() {
+    let mut history = History::new();
+    let key = history.key("k");
+    let deletion = history.make(key, true, None);
+    history.acknowledge(&deletion, context(&[deletion.sibling.dot]));
+    let put = history.make(key, false, None);
+    history.acknowledge(&put, context(&[deletion.sibling.dot, put.sibling.dot]));
+    let (after_us, both, alone) = (history.later(), record(&[&deletion, &put]), record(&[&deletion]));
+    let truth = &mut history.monitor.truth;
+    assert!(replaced::check_record(truth, key, after_us, &both).is_some());
+    truth.forget(key, &alone);
+    assert_eq!(replaced::check_record(truth, key, after_us, &both), None);
+    assert!(replaced::check_record(truth, key, after_us, &alone).is_some());
+}
+
+#[test]
 fn what_was_replaced_must_not_be_shown_again() {
     let mut history = History::new();
     let key = history.key("k");

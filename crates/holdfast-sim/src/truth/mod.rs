@@ -165,6 +165,8 @@ pub struct KeyTruth {
     pub acked: Vec<WriteIx>,
     /// Deletions whose tombstone a home has removed, with everything that they had replaced.
     pub forgotten: IndexSet,
+    /// The deletions that were siblings of a tombstone when a home removed it.
+    pub erased: IndexSet,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -225,6 +227,7 @@ impl Truth {
             issued: BTreeMap::new(),
             acked: Vec::new(),
             forgotten: IndexSet::new(),
+            erased: IndexSet::new(),
         });
         key
     }
@@ -407,7 +410,13 @@ impl Truth {
     /// A home removed a tombstone.
     pub fn forget(&mut self, key: KeyIx, record: &Record) {
         let seen = self.seen_in(key, record);
-        self.keys[key.0].forgotten.union(&seen);
+        let of = &mut self.keys[key.0];
+        of.forgotten.union(&seen);
+        for sibling in record.siblings() {
+            if let Some(dot) = of.by_dot.get(&sibling.dot) {
+                of.erased.insert(dot.0);
+            }
+        }
     }
 
     /// A home forgot lives that its copy knew (rule G3). What only they covered is forgotten.

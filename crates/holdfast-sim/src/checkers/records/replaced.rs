@@ -137,7 +137,13 @@ fn replaces(outcome: &PutOutcome, dot: Dot) -> bool {
 pub fn check_record(truth: &Truth, key: KeyIx, asked_us: u64, record: &Record) -> Option<String> {
     let of = truth.of(key);
     record.siblings().iter().find_map(|sibling| {
-        let dot = &of.dots[of.by_dot.get(&sibling.dot)?.0];
+        let index = of.by_dot.get(&sibling.dot)?.0;
+        // Homes collect a tombstone one by one, so it may return beside a write that could not know it (rule G3).
+        // Plain clients read the newest sibling, so that must be another one.
+        if of.erased.contains(index) && record.newest() != Some(sibling) {
+            return None;
+        }
+        let dot = &of.dots[index];
         let write = truth.write(dot.write);
         let again = write.replaced_us.filter(|_| !write.abandoned);
         let dead_us = dot.dead_us.or(again).filter(|dead_us| *dead_us < asked_us)?;
