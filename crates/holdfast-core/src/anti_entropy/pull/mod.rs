@@ -46,14 +46,14 @@ const SILENCE_US_MAX: u64 = 3_000_000;
 
 #[derive(Default)]
 pub(super) struct Pulls {
-    /// The holder for each operation whose offer this node is working on, so that a repeated offer begins no second pull.
+    /// The holder of each running pull, by the operation that has made the offer. A repeated offer begins no second pull.
     askers: BTreeMap<(NodeId, OpId), NodeId>,
     /// The keys that are being fetched, by the id of their pull, and whether their holder is far.
     claims: BTreeMap<OpId, (BTreeSet<Place>, bool)>,
 }
 
 /// Whether a far member's comparison should wait, because this node is pulling from that member. The comparison would
-/// only list and offer the records that are on their way already. A pull needs no comparison to end, so this cannot deadlock.
+/// list and offer the records that are on their way already. A pull needs no comparison to end, so this cannot deadlock.
 pub(crate) fn defers_comparison(step: &AntiEntropyStep<'_>, member: NodeId) -> bool {
     step.is_far(member) && step.anti_entropy.pulls.askers.values().any(|holder| *holder == member)
 }

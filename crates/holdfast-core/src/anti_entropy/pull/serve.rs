@@ -32,7 +32,7 @@ pub(crate) fn serve_pull(step: &mut AntiEntropyStep<'_>, from: NodeId, op: OpId,
         PullRequest::Offer(records) => return PullOp::spawn(step, from, (from, op), records),
         PullRequest::Fetch(wanted) => wanted,
     };
-    // The member defers this node's comparison while it fetches, which a repair on demand must not take for a stall.
+    // The member defers this node's comparison meanwhile, so a repair on demand counts each fetch as progress.
     let now_us = step.now().mono_us;
     step.anti_entropy.repair.comparison_progressed(from, now_us);
     let (mut fetched, mut room_bytes) = (MovedRows::default(), MOVED_BYTES_MAX);

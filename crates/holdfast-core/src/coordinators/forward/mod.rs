@@ -18,6 +18,7 @@ use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::stand_ins::may_stand_in;
 use crate::types::ids::{NodeId, Tick};
+use crate::wire::LEVEL_OF_0_6;
 use crate::wire::fault::{unchanged, unknown};
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
@@ -204,7 +205,7 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         self.try_next(step)
     }
 
-    fn reply(&mut self, step: &mut CoordinatorStep<'_>, _from: NodeId, message: Message) -> Progress {
+    fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
         let Message::ForwardReply { answer, .. } = message else {
             return self.wait();
         };
@@ -219,7 +220,10 @@ impl Operation<CoordinatorLayer> for ForwardOp {
         self.attempt.refused();
         // An earlier home that never answered may have begun the write, unless a round has ruled that out (rule C8).
         let may_have_begun = self.attempt.asked() > self.attempt.refusals() && !matches!(fault, WriteFault::Unmet(_));
-        if (self.attempt).is_final_refusal(step.now(), &self.request.what, &fault, |node| step.is_up(node)) {
+        // A home of release 0.5.0 calls an upload closed if its own copy lacks the object.
+        let is_doubtful = fault == WriteFault::NoSuchUpload && !step.membership().is_known_to_have(from, LEVEL_OF_0_6);
+        let is_up = |node| step.is_up(node);
+        if !is_doubtful && (self.attempt).is_final_refusal(step.now(), &self.request.what, &fault, is_up) {
             return self.fail(step, may_have_begun, fault);
         }
         // No layout reopens an upload, so the homes that have found it closed are not asked again.

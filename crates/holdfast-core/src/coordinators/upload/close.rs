@@ -16,10 +16,11 @@ use crate::types::content::StoredBody;
 use crate::types::ids::RequestId;
 use crate::types::invariant::invariant;
 use crate::types::place::Place;
+use crate::types::quorum::Vote;
 use crate::types::storage::Space;
 use crate::wire::load::Load;
 use crate::wire::message::Message;
-use crate::wire::operation::Progress;
+use crate::wire::operation::{Progress, RESEND_MS};
 use crate::wire::request::{Put, PutValue, UploadInfo, UploadState, WantedBodies, WriteFault};
 
 impl UploadOp {
@@ -168,15 +169,19 @@ impl UploadOp {
         (self.object.as_ref()).is_some_and(|object| object.find_request(RequestId(self.upload.0)).is_some())
     }
 
+    /// Decides a repeated completion once R homes have shown their records. An unacknowledged completion may lie on one
+    /// home alone, so its object is gone only if a home that knows of the completion lacks it, too.
     pub(super) fn complete_unless_replaced(&mut self, step: &mut CoordinatorStep<'_>, info: UploadInfo) -> Progress {
-        match (self.has_found_object(), self.holds_object) {
-            (true, true) => self.complete(step, info),
-            // This home would give the body a second sibling, so a home that has the object must continue its write.
-            (true, false) => {
+        let has_vote = |vote| self.completed_on.iter().any(|home| self.tally.get(*home) == Some(vote));
+        match self.has_found_object() {
+            true if self.holds_object => self.complete(step, info),
+            false if has_vote(Vote::Yes) => self.fail(step, WriteFault::NoSuchUpload),
+            false if has_vote(Vote::Asked) => Progress::Until(step.now().after_ms(RESEND_MS).min(self.deadline_us)),
+            // This home lacks the object's dot and would issue a second one, so another home must continue the write.
+            _ => {
                 let (needed, reached, down) = (1, 0, Vec::new());
                 self.fail(step, WriteFault::Unavailable { needed, reached, down })
             }
-            (false, _) => self.fail(step, WriteFault::NoSuchUpload),
         }
     }
 }

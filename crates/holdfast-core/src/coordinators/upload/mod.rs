@@ -31,7 +31,7 @@ use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::record::Record;
 use crate::types::storage::Space;
 use crate::wire::fault::{refused_write, timed_out_read, timed_out_write, unavailable_write, unchanged, unknown};
-use crate::wire::format::rows::{PartRow, decode_part, decode_upload, encode_part};
+use crate::wire::format::rows::{PartRow, UploadRow, decode_part, decode_upload, encode_part};
 use crate::wire::message::{Message, MultipartRange, MultipartRow, OpId, ReadResult, Refusal};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 use crate::wire::request::{Answer, ReadFault, Upload, UploadInfo, UploadPart, UploadState, UploadStep, WriteFault};
@@ -96,6 +96,8 @@ pub(crate) struct UploadOp {
     was_completed: bool,
     /// The merged copies of that object's record. Set once the read repair has ended, and R homes are being read.
     object: Option<Record>,
+    /// The homes that have shown the upload as completed. Each has its object, or what has replaced that.
+    completed_on: Vec<NodeId>,
     /// Whether this node's own copy had that object after the read repair.
     holds_object: bool,
     /// The upload's creation time. Set once the homes are being warned that an old upload is completed (rule X1).
@@ -164,6 +166,7 @@ impl UploadOp {
             answered: false,
             was_completed: false,
             object: None,
+            completed_on: Vec::new(),
             holds_object: false,
             announced_ms: None,
         })
@@ -197,6 +200,7 @@ impl UploadOp {
             answered: false,
             was_completed: false,
             object: None,
+            completed_on: Vec::new(),
             holds_object: false,
             announced_ms: None,
         }
@@ -275,6 +279,10 @@ impl UploadOp {
                 self.cut_at = Some(self.cut_at.take().map_or(end.clone(), |cut_at| cut_at.min(end)));
             }
             for row in rows {
+                let is_completed = |row: UploadRow| row.info.state == UploadState::Completed;
+                if row.space == Space::Uploads && decode_upload(&row.value).is_ok_and(is_completed) {
+                    self.completed_on.push(home);
+                }
                 match self.rows.get_mut(&row.key) {
                     None => {
                         self.rows.insert(row.key.clone(), row);

@@ -151,6 +151,25 @@ fn a_home_that_has_missed_a_completion_does_not_call_its_object_gone() {
     });
 }
 
+/// A completion lay on one home alone, whose record the two others could not read. They made a quorum without the object.
+#[test]
+fn an_unacknowledged_completion_is_not_called_gone_without_its_home() {
+    must_hold(four_nodes(None), |cluster, [a, b, c, _]| {
+        create(cluster, a, settings(2));
+        cluster.loses = |_, _, message| matches!(message, Message::Write(_) | Message::Pull { .. });
+        cluster.loses_comparisons = true;
+        assert!(matches!(cluster.ask(a, completion()), Answer::WriteFailed(_)));
+        cluster.delay(move |from, _, message| match message {
+            Message::ReadMultipartReply { .. } => from == b,
+            Message::ReadReply { .. } => from == a,
+            _ => false,
+        });
+        let answer = cluster.ask(c, completion());
+        assert!(row_of(cluster, a, Space::Rows, &place("k")).is_some());
+        matches!(answer, Answer::WriteFailed(error) if error.fault != WriteFault::NoSuchUpload)
+    });
+}
+
 /// Each home answered a late repetition of a completion with `NoSuchUpload`. After each change of the layout the forwarding
 /// node asked them all again, so a series of changes made the request time out.
 #[test]
@@ -183,8 +202,10 @@ fn a_refused_completion_goes_to_no_further_home_when_time_is_short() {
         complete(cluster, a);
         must_put(cluster, 1, a, value("later"));
         (cluster.latency_us, cluster.deadline_ms) = (|_, _| 120_000, 2_500);
-        let answer = cluster.ask(other, completion());
-        matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::NoSuchUpload)
+        [settings(2), reading_one_home()].into_iter().all(|settings| {
+            let answer = cluster.ask(other, completion_in(settings));
+            matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::NoSuchUpload)
+        })
     });
 }
 
