@@ -136,7 +136,8 @@ pub(crate) fn awaits_records_of(step: &ReplicaStep<'_>, member: NodeId) -> bool 
 }
 
 /// A member whose comparison the refill still needs, preferably one that is down. Such a member may hold the last copy
-/// of a chunk, so the refill lasts until it returns or is removed. Codes make no exception, because small chunks are copied.
+/// of a record or chunk, so the refill lasts until it returns or is removed. Codes make no exception, because small chunks
+/// are copied.
 fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<NodeId> {
     let layout = step.layout();
     // A spare's refill waits for nobody, because it is the home of no piece. With hints, a refilling spare counts as a

@@ -408,8 +408,8 @@ impl PieceHandover {
                 offer.shortage = Some(Shortage::Unexplained);
                 HomeState::Short
             }
-            // An unreachable chunk may be from an upload whose member died. It must not block a refill, for which that
-            // member's removal waits.
+            // An unreachable chunk may be from an upload whose member died. It must not block this member's report
+            // to a refill (rule E8).
             MakeOutcome::Refused(Refusal::Absent) if !offer.is_plain && matches!(self.scope, Scope::Home(_)) => {
                 (offer.shortage, offer.is_out_of_reach) = (Some(Shortage::Unexplained), true);
                 HomeState::Unknown

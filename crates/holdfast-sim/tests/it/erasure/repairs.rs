@@ -1,5 +1,6 @@
 //! Homes make the fragments that they have lost (rule E5), and collection removes every piece (rule D10).
 
+use holdfast_core::layout::{LayoutChange, LayoutEdit};
 use holdfast_core::types::erasure::Piece;
 use holdfast_core::types::member::facts::{PieceFacts, Trust};
 use holdfast_core::types::planted::Planted;
@@ -11,7 +12,7 @@ use super::one_chunk::{
     PARTITION, coded, commit, comparing, convert, destroy, erase, fragment, happens, holdings, is_in_place, is_make,
     is_read, pieces, wait_for, write,
 };
-use crate::members::MINUTE_MS;
+use crate::members::{MINUTE_MS, edits};
 use crate::one_key::{must_put, sloppy_value, stored};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SCRUB_EVERY_MS, SmallCluster, key, must_hold, node_at};
@@ -66,9 +67,10 @@ fn a_refill_covers_the_step_of_a_conversion() {
     assert!(cluster.nodes[b].0.layout().is_converting_in(PARTITION));
 }
 
-/// A dead member may hold the missing fragment, and cannot be removed while another one is refilling.
+/// A dead member may hold the missing fragment. Without a name for the chunk, the others still report their comparisons,
+/// and the refill awaits only the dead member's records (rule E8).
 #[test]
-fn a_chunk_out_of_reach_holds_up_a_refill_only_if_an_object_names_it() {
+fn a_chunk_out_of_reach_holds_up_a_report_only_if_an_object_names_it() {
     for is_named in [false, true] {
         let (mut cluster, [a, b, c, d, outsider]) = comparing::<2, 2, 5>();
         write(&mut cluster, a);
@@ -81,7 +83,17 @@ fn a_chunk_out_of_reach_holds_up_a_refill_only_if_an_object_names_it() {
         // This member is outside the stripe, so it has finished its comparison. It may still hold a stray.
         cluster.isolate(outsider);
         cluster.end_delays();
-        assert_eq!(is_refilled(&mut cluster, b, a), !is_named);
+        assert!(!is_refilled(&mut cluster, b, a));
+        let has_all_reports = cluster.nodes[a].0.refill_awaits() == Some(node_at(outsider));
+        assert_eq!(has_all_reports, !is_named);
+        if has_all_reports {
+            let removal = LayoutChange {
+                gives_up: true,
+                ..edits(&[LayoutEdit::Remove(node_at(outsider))])
+            };
+            cluster.change(b, removal).expect("chosen");
+            assert!(is_refilled(&mut cluster, b, a));
+        }
     }
 }
 
