@@ -8,7 +8,7 @@
 
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{Dot, RequestId, VersionId};
-use holdfast_core::types::record::Record;
+use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::request::{List, ListOutcome, PageEntry};
 
 /// What a read has shown of one key.
@@ -79,7 +79,11 @@ impl Shown {
             Self::Current(record) if record.version() != version => is_alone && record.rank() < merged.rank(),
             // Some homes may have collected a tombstone already.
             Self::Version(_, record) | Self::Current(record) if written.content.is_deletion() => {
-                is_alone && record.visible().is_some()
+                // An unacknowledged put may have replaced the deletion on a disk that was lost after its reply.
+                let is_successor = |shown: &Sibling| {
+                    shown.dot.tick > dot.tick && record.context().covers(dot) && !merged.context().covers(shown.dot)
+                };
+                is_alone && record.visible().is_some_and(|shown| !is_successor(shown))
             }
             Self::Version(_, record) | Self::Current(record) => record.find_request(written.request).is_none(),
         }
