@@ -250,12 +250,17 @@ impl Holdings {
         });
     }
 
-    /// Whether an acknowledged write of this bucket that nothing has replaced is more than a tombstone.
+    /// Whether this bucket has an acknowledged write that nothing has replaced, and that a listing would show. A value that
+    /// a concurrent, acknowledged deletion outranks stays as a sibling, but with `conflict=newest` no client can read it.
     #[must_use]
     pub fn has_objects_in(&self, bucket: BucketId, disks: &Disks<'_>) -> bool {
         let mut of_bucket = (self.holders.keys()).filter(|stored| disks.bucket_of(stored) == Some(bucket));
+        let is_hidden = |row: &[u8], dot: Dot| {
+            let mut from_dot = self.dots[row].iter().filter(|other| **other >= dot);
+            from_dot.any(|other| disks.kind_of(row, *other) == Some(SiblingKind::Deleted))
+        };
         of_bucket.any(|stored| match stored {
-            Stored::Write(row, dot) => (disks.kind_of(row, *dot)).is_some_and(|kind| kind != SiblingKind::Deleted),
+            Stored::Write(row, dot) => disks.has_seen(stored) && !is_hidden(row, *dot),
             Stored::Chunk(..) => false,
         })
     }
