@@ -4,6 +4,7 @@ mod advice;
 mod budget;
 mod disks;
 mod drives;
+mod golden;
 mod held_space;
 mod pieces;
 mod progress;

@@ -56,6 +56,8 @@ pub(crate) use request::resolve_request;
 pub(crate) use shared_drives::{DriveGroups, SharedDrives};
 pub(crate) use take_over::check_take_over;
 pub(crate) use tolerance::bucket_codes;
+#[cfg(test)]
+pub(crate) use tolerance::tolerances;
 pub use witness::warning_beside_witness;
 pub(crate) use witness::{ONLY_SINGLE_COPIES_AT_RISK, gets_new_witness};
 pub use zones::zone_rule_name;

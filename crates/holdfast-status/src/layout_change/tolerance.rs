@@ -20,7 +20,7 @@ use super::{NamedBucket, settings_in};
 
 /// Returns how many failures requests tolerate during the layout change, and after it. `None`: a quorum is missing
 /// already.
-pub(super) fn tolerances(
+pub(crate) fn tolerances(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
     up: &BTreeSet<NodeId>,

@@ -138,7 +138,7 @@ pub fn check_record(truth: &Truth, key: KeyIx, asked_us: u64, record: &Record) -
     let of = truth.of(key);
     record.siblings().iter().find_map(|sibling| {
         let index = of.by_dot.get(&sibling.dot)?.0;
-        // Homes collect a tombstone one by one, so it may return beside a write that could not know it (rule G3).
+        // Homes erase a tombstone at different times, so it may return beside a write that could not know it (rule G3).
         // Plain clients read the newest sibling, so that must be another one.
         if of.erased.contains(index) && record.newest() != Some(sibling) {
             return None;
