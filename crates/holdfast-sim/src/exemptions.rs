@@ -53,6 +53,8 @@ pub enum Exemption {
     /// `PiecesAtHome`: the run is too short for a sweep. A power cut kept a piece without its row of the worklist (rule E6), or
     /// a handover left a piece of a chunk that had wrong parity, and that no record or open upload names (rule E7).
     StrayAwaitsSweep,
+    /// `PiecesRefilled`: the member could not reach a coded chunk that a majority of its key's homes do not name (rule E8).
+    UnnamedChunkOutOfReach,
     /// `DeadSeenDown`: the observer is late by less than the time in which it was isolated and had to judge nobody (rule F3).
     ObserverWasIsolated,
     /// `DeadSeenDown`: a member that has restarted since the death has just got old news, by a delayed datagram or from a member

@@ -108,6 +108,7 @@ impl World {
 
     /// Checks a message that a member sends.
     pub(crate) fn check_claims(&mut self, monitor: &mut Monitor, from: usize, to: NodeId, sent: &Envelope) {
+        self.note_unreached_sources(monitor, from, &sent.message);
         let Some(requests) = self.rules.claims.requests.get_mut(from) else {
             return;
         };

@@ -125,11 +125,14 @@ pub struct ChunksTruth {
     pub refetched_from: BTreeSet<(ChunkId, usize)>,
     /// The buckets of which a node has stored a fragment.
     pub coded_buckets: BTreeSet<BucketId>,
+    /// `(chunk, member)`: the member could not reach the sources of its lost piece. True if the chunk was unnamed then.
+    pub unreached: BTreeMap<(ChunkId, usize), bool>,
 }
 
 impl ChunksTruth {
     /// A member stores a piece of a chunk.
     pub fn note_stored(&mut self, id: ChunkId, member: usize) {
+        self.unreached.remove(&(id, member));
         let asked = self.asked_again.range((id, member, 0)..=(id, member, usize::MAX));
         self.refetched_from.extend(asked.map(|(.., source)| (id, *source)));
     }

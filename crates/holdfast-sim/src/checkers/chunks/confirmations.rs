@@ -9,12 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::layout::{Layout, LayoutStamp};
 use holdfast_core::types::erasure::{ChecksumsDigest, Piece, PieceId};
 use holdfast_core::types::ids::{ChunkId, NodeId, Partition};
+use holdfast_core::types::quorum::majority;
 use holdfast_core::types::storage::{Space, Storage};
-use holdfast_core::wire::message::{Envelope, Message, OpId};
+use holdfast_core::wire::message::{Envelope, Message, OpId, Refusal};
 use holdfast_core::wire::piece_message::{HeldPieces, MakeOutcome, PieceReply, PieceRequest};
 
 use crate::checkers::chunks::pieces::is_recoverable;
+use crate::checkers::garbage::names::is_named;
 use crate::checkers::layouts::fences::{Arrivals, stamp_of};
+use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::promise::Promise;
 use crate::trace_text;
@@ -428,6 +431,27 @@ impl World {
         monitor.report(self.now_us, Promise::HandedOver, found);
     }
 
+    /// Notes that a member cannot reach the sources of a piece that it has lost, if its message says so.
+    pub(crate) fn note_unreached_sources(&self, monitor: &mut Monitor, member: usize, sent: &Message) {
+        if let Message::PieceReply { reply, .. } = sent
+            && let PieceReply::Made(id, MakeOutcome::Refused(Refusal::Absent)) = **reply
+            && let Some(chunk) = monitor.chunks.by_id.get(&id)
+            && chunk.lost.iter().any(|(machine, _)| *machine == member)
+        {
+            let was_unnamed = monitor.chunks.unreached.entry((id, member)).or_default();
+            *was_unnamed = *was_unnamed || self.is_unnamed_by_majority(member, chunk);
+        }
+    }
+
+    /// Whether a chunk's bucket is deleted, or a majority of its key's homes do not name it.
+    fn is_unnamed_by_majority(&self, member: usize, chunk: &ChunkTruth) -> bool {
+        self.live_bucket(member, chunk.settings.id).is_none_or(|settings| {
+            let homes = self.layout.new_homes(chunk.partition, settings.copies()).len();
+            let present = self.members.iter().filter(|of| self.layout.role(of.id).is_some());
+            present.filter(|of| is_named(&of.disk.store, chunk.id.part)).count() + majority(homes) <= homes
+        })
+    }
+
     /// Checks a member that ends the refill of its pieces. It must have again what it has lost.
     pub(crate) fn check_refilled_pieces(&self, monitor: &mut Monitor, member: usize) {
         let (of, layout) = (&self.members[member], &self.layout);
@@ -443,13 +467,23 @@ impl World {
         };
         let is_readable =
             |chunk: &&ChunkTruth| !chunk.had_read_error && chunk.wrong_parity.is_none() && self.can_be_rebuilt(chunk);
-        let missing = monitor.chunks.by_id.values().filter(is_owed).find(is_readable);
-        let found = missing.map(|chunk| {
+        // The key's homes were asked between the refusal and now, and a put or a deletion may have come meanwhile.
+        let is_excused = |chunk: &ChunkTruth| {
+            let unreached = monitor.chunks.unreached.get(&(chunk.id, member));
+            chunk.placement(layout).code().is_some()
+                && unreached.is_some_and(|was_unnamed| *was_unnamed || self.is_unnamed_by_majority(member, chunk))
+        };
+        let missing = monitor.chunks.by_id.values().filter(is_owed).filter(is_readable);
+        let worst = missing.min_by_key(|chunk| is_excused(chunk));
+        let excuse = worst
+            .is_some_and(is_excused)
+            .then_some(Exemption::UnnamedChunkOutOfReach);
+        let found = worst.map(|chunk| {
             format!(
                 "n{member} ends its refill without its piece of {}",
                 trace_text::chunk(chunk.id)
             )
         });
-        monitor.report(self.now_us, Promise::PiecesRefilled, found);
+        monitor.report_unless(self.now_us, Promise::PiecesRefilled, found, excuse);
     }
 }

@@ -235,7 +235,9 @@ impl World {
     /// Whether the other members have enough intact pieces of a chunk that must be kept.
     pub(crate) fn survives_without(&self, lost: MachineSet, chunk: &ChunkTruth) -> bool {
         let mut others = self.pieces_on(chunk, |of| !of.was_removed && self.layout.role(of.id).is_some());
-        others.retain(|(machine, _)| !lost.has(*machine));
+        others.retain(|(machine, piece)| {
+            !lost.has(*machine) && self.members[*machine].disk.store.has_piece(chunk.piece_id(*piece))
+        });
         let wrong = chunk.wrong_parity.as_ref().map(|wrong| wrong.piece);
         let pieces = others.iter().map(|(_, piece)| *piece);
         chunk.is_kept() && pieces::is_recoverable(pieces.filter(|piece| Some(*piece) != wrong))
