@@ -416,3 +416,16 @@ fn a_get_asks_a_holder_that_its_survey_has_not_heard() {
     cluster.pass_whole_ms(10_000);
     assert_eq!(shown(cluster.answer()), "new");
 }
+
+/// A get saw the write without its body and began again. The only holder then fell silent, and the get said "not found".
+#[test]
+fn a_get_that_begins_again_does_not_forget_a_write_that_it_has_seen() {
+    let (mut cluster, [reader, home, holder]) = with_two_holders();
+    cluster.isolate(holder);
+    cluster.hold(home, reader);
+    cluster.begin(2, reader, get(settings(2)));
+    let first_reply = cluster.copy_held(home, reader);
+    cluster.deliver(reader, first_reply);
+    assert!(cluster.answers().is_empty(), "the get asks again for the body");
+    assert_eq!(shown(cluster.answer()), "unavailable");
+}

@@ -93,6 +93,8 @@ pub(crate) struct GetOp {
     survey: Option<Box<HintSurvey>>,
     /// The writes that the get had seen in replies before it surveyed the members for hints.
     shown_before_survey: Context,
+    /// The writes that each member had shown before the get asked it anew.
+    shown_earlier: Vec<(NodeId, Context)>,
 }
 
 impl GetOp {
@@ -129,6 +131,7 @@ impl GetOp {
             is_in_doubt: false,
             survey: None,
             shown_before_survey: Context::new(),
+            shown_earlier: Vec::new(),
         }
     }
 
@@ -307,6 +310,9 @@ impl GetOp {
         if self.holders.are_outdated(step, &self.settings, self.place.partition) {
             return self.begin_again(step);
         }
+        if self.may_miss_write(step) && self.lacks_earlier_write() {
+            return self.fail(step, self.unreachable_fault());
+        }
         let Some(version) = self.choose_version(step) else {
             self.asks_itself = self.settings.strict;
             return self.begin_again(step);
@@ -373,6 +379,8 @@ impl GetOp {
 
     /// Discards the replies of the homes, also those that are still on their way.
     fn forget_homes(&mut self, step: &mut CoordinatorStep<'_>) {
+        let shown = (self.copies.iter()).filter_map(|(node, record)| Some((*node, record.as_ref()?.context().clone())));
+        self.shown_earlier.extend(shown);
         (self.id, self.own, self.own_digest) = (step.new_op(), None, None);
         self.tally = read_tally(step, self.place.partition, &self.settings);
         self.stand_ins = StandIns::default();

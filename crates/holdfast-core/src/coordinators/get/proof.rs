@@ -38,8 +38,11 @@ impl GetOp {
         let mut next = Box::new(Self::new(step, self.origin, 0, &get));
         (next.deadline_us, next.skips_own) = (self.deadline_us, self.skips_own);
         next.is_in_doubt = self.is_in_doubt;
+        next.shown_earlier.clone_from(&self.shown_earlier);
         match (&self.versions, &mut next.versions) {
-            (Some(asked), Some(next)) => next.highest_before_survey = asked.highest,
+            (Some(asked), Some(next)) => {
+                (next.highest_before_survey, next.ticks) = (asked.highest, asked.ticks.clone())
+            }
             _ => next.shown_before_survey = self.shown_writes(),
         }
         HintSurveyOp::spawn(
@@ -63,6 +66,18 @@ impl GetOp {
             shown.merge(record.context());
         }
         shown
+    }
+
+    /// Whether the get lacks a write that a member has shown in an earlier attempt, and that member is silent now.
+    pub(super) fn lacks_earlier_write(&self) -> bool {
+        if let Some(asked) = &self.versions {
+            let has_answered = |node: &NodeId| asked.answers.iter().any(|(other, _)| other == node);
+            let heard = asked.ticks.iter().filter(|(node, _)| has_answered(node));
+            let highest = heard.map(|(_, tick)| *tick).max().unwrap_or_default();
+            return asked.ticks.iter().any(|(_, tick)| *tick > highest);
+        }
+        let is_silent = |node: NodeId| self.tally.get(node) != Some(Vote::Yes) && !self.holders.heard().contains(&node);
+        (self.shown_earlier.iter()).any(|(node, shown)| is_silent(*node) && !self.shown_writes().includes(shown))
     }
 
     /// Whether a write that the get saw before its survey is missing now. The hint may have gone to an abstaining home.

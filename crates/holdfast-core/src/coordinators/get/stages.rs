@@ -59,19 +59,24 @@ impl GetOp {
         self.next_wake(step)
     }
 
+    /// Whether the get is in doubt, and so many members are missing that they could hold all copies of a write.
+    pub(super) fn may_miss_write(&self, step: &CoordinatorStep<'_>) -> bool {
+        self.is_in_doubt && {
+            let missing_homes = [Vote::Asked, Vote::Down, Vote::No].map(|vote| self.tally.count(vote));
+            let missing_holders =
+                self.holders.silent_count() + absent_stand_ins(step, &self.settings, self.place.partition);
+            missing_homes.iter().sum::<usize>() + missing_holders >= self.settings.w.into()
+        }
+    }
+
     /// Whether a get that has its quorum still waits for the other homes. It waits as long as for a slow home, and
-    /// longer if so many members are missing that they could hold all copies of a write.
+    /// longer if it may miss a write.
     pub(super) fn waits_for_homes(&self, step: &CoordinatorStep<'_>) -> bool {
         if !self.is_in_doubt {
             return false;
         }
         let awaited = Vec::from_iter(self.tally.with(Vote::Asked));
-        let missing_homes = awaited.len() + self.tally.count(Vote::Down) + self.tally.count(Vote::No);
-        let missing_holders =
-            self.holders.silent_count() + absent_stand_ins(step, &self.settings, self.place.partition);
-        if missing_homes + missing_holders >= self.settings.w.into()
-            && is_worth_waiting(step, &awaited, self.asked_us, self.deadline_us)
-        {
+        if self.may_miss_write(step) && is_worth_waiting(step, &awaited, self.asked_us, self.deadline_us) {
             return true;
         }
         // This node's own copy already had its time before the other homes were asked.

@@ -25,6 +25,8 @@ pub(super) struct VersionsAsked {
     /// The highest tick that any node has reported for the key, removed versions included.
     pub(super) highest: Tick,
     pub(super) highest_before_survey: Tick,
+    /// The highest tick of each reply, in all attempts.
+    pub(super) ticks: Vec<(NodeId, Tick)>,
 }
 
 impl GetOp {
@@ -70,7 +72,9 @@ impl GetOp {
             && asked.answers.iter().all(|(answered, _)| *answered != node)
         {
             let ticks = shown.copies.iter().map(|copy| copy.record.tick_max());
-            asked.highest = ticks.fold(asked.highest.max(shown.highest), Tick::max);
+            let highest = ticks.fold(shown.highest, Tick::max);
+            asked.highest = asked.highest.max(highest);
+            asked.ticks.push((node, highest));
             asked.answers.push((node, shown));
         }
     }
