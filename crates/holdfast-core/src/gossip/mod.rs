@@ -129,6 +129,10 @@ struct Peer {
     last_corrected_us: Option<u64>,
     /// The gossip generation in which the member announced a clean stop.
     stopped_in: Option<Generation>,
+    /// The run of the member that has answered over the present connection.
+    connected_run: Option<u64>,
+    /// The generation that the member must pass, because others still spread facts of another of its runs.
+    denied_generation: Generation,
 }
 
 impl Peer {
@@ -143,6 +147,8 @@ impl Peer {
             announcements: timers::ANNOUNCEMENTS,
             last_corrected_us: None,
             stopped_in: None,
+            connected_run: None,
+            denied_generation: Generation::UNKNOWN,
         }
     }
 

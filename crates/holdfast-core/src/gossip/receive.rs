@@ -7,6 +7,7 @@ use foca::{Header, Member, Message, State as SwimState};
 use crate::gossip::{Gossip, PERIOD_US};
 use crate::types::codec::DecodeError;
 use crate::types::ids::NodeId;
+use crate::types::member::facts::MemberFacts;
 use crate::types::member::identity::{Generation, GossipIdentity};
 use crate::types::planted::Planted;
 use crate::types::storage::Storage;
@@ -58,6 +59,9 @@ impl Gossip {
         // The facts in a datagram from the sender's earlier run are ignored. They may include an old goodbye whose
         // generation is higher than that of a member whose disk has been wiped since.
         for stated in datagram.facts.into_iter().filter(|_| is_of_this_run) {
+            if stated.node != from && self.deny_hearsay(&stated) {
+                continue;
+            }
             // Facts about this node are never adopted from other members, because only this node itself states them.
             if self.peers.contains_key(&stated.node) {
                 let (node, generation, is_ending) = (stated.node, stated.generation, stated.facts.is_ending);
@@ -82,6 +86,31 @@ impl Gossip {
             self.correct_peer(now, from, effects);
         }
         Ok(())
+    }
+
+    /// Notes which run of a member has answered over the present connection, if any.
+    pub(crate) fn set_connected_run(&mut self, node: NodeId, run: Option<u64>) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.connected_run = run;
+        }
+    }
+
+    /// Whether a third member's facts are of another run than the connected one, and must be ignored. They may be those of
+    /// a lost disk, whose generation was higher (rule F4).
+    fn deny_hearsay(&mut self, stated: &MemberFacts) -> bool {
+        let (Some(peer), Some(known)) = (self.peers.get_mut(&stated.node), self.facts.of(stated.node)) else {
+            return false;
+        };
+        if peer.connected_run != Some(known.run) || stated.facts.run == known.run {
+            return false;
+        }
+        let to_pass = if self.facts.collides_with(stated) {
+            stated.generation.above()
+        } else {
+            stated.generation
+        };
+        peer.denied_generation = peer.denied_generation.max(to_pass);
+        true
     }
 
     /// Marks a member that has announced a clean stop as down at once, without a suspicion (rule F5). When the member

@@ -115,7 +115,8 @@ impl Gossip {
         };
         // Tells the receiver if its known facts have a higher generation than foca knows, so that it takes one above.
         // Facts spread further than foca's claims: a third member may still spread those of the receiver's lost disk.
-        if let Some(generation) = self.facts.generation_of(to).filter(|of| *of > peer.generation) {
+        let highest = self.facts.generation_of(to).max(Some(peer.denied_generation));
+        if let Some(generation) = highest.filter(|of| *of > peer.generation) {
             regard = PeerRegard {
                 generation,
                 incarnation: 0,

@@ -93,11 +93,13 @@ impl Membership {
 
     pub(crate) fn connected(&mut self, node: NodeId) {
         self.connected.insert(node);
+        self.gossip.set_connected_run(node, None);
         self.half_watch.check_us = 0;
     }
 
     pub(crate) fn disconnected(&mut self, node: NodeId) {
         self.connected.remove(&node);
+        self.gossip.set_connected_run(node, None);
         self.half_watch.check_us = 0;
     }
 

@@ -385,3 +385,28 @@ fn a_node_on_a_new_disk_repeats_no_id_of_an_operation() {
         }
     }
 }
+
+/// A member from beyond a partition brought the facts of a lost disk, whose generation was higher (rule F4).
+#[test]
+fn hearsay_of_a_lost_disk_hides_no_connected_member() {
+    let (mut cluster, [near, wiped, far]) = (SmallCluster::new(3), [0, 1, 2]);
+    let run_at = |cluster: &SmallCluster, at: usize| cluster.nodes[at].0.facts_of(node_at(wiped)).map(|it| it.run);
+    (0..5).for_each(|_| cluster.restart(wiped));
+    cluster.pass_ms(10_000);
+    cluster.isolate(far);
+    cluster.nodes[wiped].1 = MemoryStore::new();
+    cluster.start_alone(wiped, true);
+    cluster.restart_alone(near);
+    cluster.join(near, wiped);
+    cluster.pass_ms(30_000);
+    let present = run_at(&cluster, wiped);
+    assert_ne!(run_at(&cluster, far), present);
+    // Without latency, the error could be corrected within one step.
+    cluster.latency_us = |_, _| 100_000;
+    cluster.join(near, far);
+    for _ in 0..1_000 {
+        assert_eq!(run_at(&cluster, near), present);
+        cluster.pass_whole_ms(20);
+    }
+    assert_eq!(run_at(&cluster, far), present, "also without a link of its own");
+}

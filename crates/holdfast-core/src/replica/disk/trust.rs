@@ -265,6 +265,7 @@ impl Disk<'_> {
 
     /// Records a member's answer to this node's announcement. [`Self::judge_trust`] concludes at the end of the input.
     pub(super) fn confirmed_by(&mut self, node: NodeId, known: PriorKnowledge, run: u64) {
+        self.io_mut().membership.gossip.set_connected_run(node, Some(run));
         if known == PriorKnowledge::OtherData && self.state.identity.disk != DataState::Whole {
             let io = self.io_mut();
             io.membership.gossip.disown_earlier_facts(io.clock, io.effects);
