@@ -162,6 +162,15 @@ impl<'a> AntiEntropyStep<'a> {
         }
     }
 
+    /// Retries the repairs of chunks at once after a member has left. They may have waited for it to supply a piece, or to
+    /// say that no object names the chunk, and the status counts their damage until then.
+    pub(crate) fn retry_without_former_member(&mut self) {
+        self.anti_entropy.chunk_repairs.forget_delays();
+        if self.disk().trust().is_confirmed() {
+            ChunkRepairOp::retry_damaged(self);
+        }
+    }
+
     /// Retries the repairs that were skipped or have failed. Otherwise their damage would count until the next read.
     fn retry_repairs(&mut self) {
         self.assign_unreadable_rows();

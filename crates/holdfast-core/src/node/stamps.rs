@@ -237,6 +237,7 @@ impl NodeDispatch<'_> {
         {
             if left.id != self.step.me() {
                 self.peer_down(left.id);
+                self.step.anti_entropy_mut().retry_without_former_member();
             }
         }
         for member in layout.members() {

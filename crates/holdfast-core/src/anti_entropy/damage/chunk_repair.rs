@@ -69,6 +69,10 @@ impl ChunkRepairs {
         self.in_flight.len() < CHUNK_REPAIRS_MAX
     }
 
+    pub(crate) fn forget_delays(&mut self) {
+        self.not_before_us.clear();
+    }
+
     fn is_due(&self, now_us: u64, chunk: ChunkId) -> bool {
         self.not_before_us.get(&chunk).is_none_or(|time| *time <= now_us)
     }

@@ -250,6 +250,28 @@ fn a_chunk_without_an_intact_copy_counts_until_its_object_is_deleted() {
     assert_eq!(cluster.nodes[a].1.pieces().count(), 1, "only the collector deletes it");
 }
 
+/// After giving up, the last member advised a restore for a chunk that no object named, until its next retry.
+#[test]
+fn a_damaged_chunk_is_judged_anew_when_the_silent_homes_are_given_up() {
+    let (mut cluster, [a, b, c]) = copied::<3>(None);
+    write(&mut cluster, a);
+    rot(&mut cluster, a);
+    cluster.isolate(a);
+    cluster.pass_ms(MINUTE_MS);
+    cluster.repair(a);
+    cluster.pass_ms(10_000);
+    assert!(is_damaged(&cluster, a));
+    let removal = LayoutChange {
+        edits: vec![Remove(node_at(b)), Remove(node_at(c))],
+        gives_up: true,
+        force: Some(9),
+        ..LayoutChange::default()
+    };
+    cluster.change(a, removal).expect("forced");
+    cluster.pass_whole_ms(3_000);
+    assert!(!is_damaged(&cluster, a));
+}
+
 /// A fragment on a bad sector was never repaired. The status said "Can lose 2 disks", but its chunk could lose only one.
 #[test]
 fn a_piece_with_an_io_error_counts_as_damaged_until_it_is_written_again() {
