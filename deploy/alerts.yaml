@@ -211,8 +211,21 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "a node reaches other members, which cannot connect back to it"
-          do: "`holdfast cluster status` at that node names the address and port; open them for TCP and UDP"
+          summary: "a link between running members is cut, in one direction or both"
+          do: "`holdfast cluster status` names both ends; let them reach each other by TCP and UDP, and replace neither"
+      - alert: HoldfastNodeRunsTwice
+        expr: max by (job) (holdfast_health_finding{kind="node_runs_twice"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "two processes run as the same member"
+          do: "`holdfast cluster status` names both addresses; stop the process that runs from a copy"
+      - alert: HoldfastDiskMoved
+        expr: max by (job) (holdfast_health_finding{kind="disk_moved"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "a disk runs in the machine of another host, so the loss of that machine would take too many copies"
+          do: "`holdfast cluster status` names the disk; move it back, or into a machine of its own"
       - alert: HoldfastChangeStuck
         expr: max by (job) (holdfast_health_finding{kind="change_stuck"}) == 1
         for: 15m

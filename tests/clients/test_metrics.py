@@ -48,6 +48,8 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastUnsalvaged": (found("unsalvaged"), 20),
     "HoldfastCodingMismatch": (found("coding_mismatch"), 20),
     "HoldfastNodeUnreachable": (found("node_unreachable"), 20),
+    "HoldfastNodeRunsTwice": (found("node_runs_twice"), 20),
+    "HoldfastDiskMoved": (found("disk_moved"), 20),
     "HoldfastChangeStuck": (found("change_stuck"), 20),
     "HoldfastDiskFailed": (idle("failed"), 20),
     "HoldfastDiskUnused": (idle("removed"), 80),

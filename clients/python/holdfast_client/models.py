@@ -1661,15 +1661,15 @@ class Advice(TypedDict):
 
 FindingKind: TypeAlias = Literal[
     "data_loss", "chunk_short", "unavailable", "witness_full", "master_key_missing", "certificate_expired", "master_key_file_changed",
-    "vault_key_rejected", "checksums_differ", "master_key_forgotten", "deletion_refused", "node_unreachable", "node_down", "disk_failed",
-    "disk_stalled", "disk_full", "change_stuck", "second_copy_missing", "unsalvaged", "refilling", "empty_slots", "clock_off",
-    "clock_jumped", "expiry_paused", "vault_refused", "vault_sealed", "vault_unreachable", "event_queue_full", "maintenance", "changing",
-    "witness_low", "copies_missing", "fragments_missing", "catching_up", "writes_waiting", "strays_stay", "coding_mismatch",
-    "events_waiting", "audit_failing", "audit_dropped", "log_dropped", "replication_behind", "policy_unenforced",
+    "vault_key_rejected", "checksums_differ", "master_key_forgotten", "deletion_refused", "node_runs_twice", "node_unreachable",
+    "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "second_copy_missing", "unsalvaged", "refilling",
+    "empty_slots", "clock_off", "clock_jumped", "expiry_paused", "vault_refused", "vault_sealed", "vault_unreachable", "event_queue_full",
+    "maintenance", "changing", "witness_low", "copies_missing", "fragments_missing", "catching_up", "writes_waiting", "strays_stay",
+    "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped", "log_dropped", "replication_behind", "policy_unenforced",
     "session_policy_unenforced", "key_outside_vault", "import_stalled", "import_outdated", "restore_unfinished", "backup_old",
     "past_key_expiring", "disk_low", "disk_size_unknown", "garbage_backlog", "certificate_expiring", "plain_http", "unsafe_no_sync",
-    "versions_differ", "repairing", "single_copy", "shared_drive", "witness_shares_host", "witness_stands_in", "converting", "strays",
-    "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+    "versions_differ", "repairing", "single_copy", "shared_drive", "disk_moved", "witness_shares_host", "witness_stands_in", "converting",
+    "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
 ]
 
 
@@ -2442,6 +2442,9 @@ class PendingComparison(TypedDict):
     state: str
 
 
+CutLink = TypedDict("CutLink", {"from": str, "is_one_way": bool, "to": str})
+
+
 class Drive(TypedDict):
     """The drive beneath a data directory, as far as Linux knows it"""
     device: str
@@ -2490,6 +2493,7 @@ class View(TypedDict):
     verdict: HealthVerdict
     comparisons: NotRequired[list[PendingComparison]]
     comparisons_unlisted: NotRequired[int]
+    cuts: NotRequired[list[CutLink]]
     diagnosis: NotRequired[Diagnosis | None]
     drives: NotRequired[dict[str, Drive]]
     tips: NotRequired[list[str]]
@@ -2618,6 +2622,7 @@ class Cluster(TypedDict):
     verdict: HealthVerdict
     comparisons: NotRequired[list[PendingComparison]]
     comparisons_unlisted: NotRequired[int]
+    cuts: NotRequired[list[CutLink]]
     diagnosis: NotRequired[Diagnosis | None]
     drives: NotRequired[dict[str, Drive]]
     tips: NotRequired[list[str]]

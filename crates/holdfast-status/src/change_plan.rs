@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_client::types::layout::{ChangePhase, ChangePreview};
 use holdfast_client::types::zones::ChangeWithZones;
-use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal};
+use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, Losses};
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_node::random::random_bytes;
 use holdfast_objects::backend::Backend;
@@ -68,6 +68,12 @@ pub async fn plan_change(
         lacks_master_key: member.lacks_master_key,
     };
     let space = BTreeMap::from_iter(health.members.iter().map(|(id, member)| (*id, space_of(member))));
+    let members = next.members().iter().map(|member| member.id);
+    let losses = Losses {
+        down: members.filter(|node| !up.contains(node)).collect(),
+        damaged: BTreeSet::new(),
+        ..health.losses.clone()
+    };
     let planned = PlannedChange {
         before: &before,
         change: &change,
@@ -78,6 +84,7 @@ pub async fn plan_change(
         quorums: &registry.quorums(&before),
         code_facts: &node.running().map(NodeRuntime::code_facts).unwrap_or_default(),
         up: &up,
+        losses: &losses,
         members: &space,
         drives: &health.shared_drives,
         // Members also check their copies after a spare has joined, which moves nothing.

@@ -15,6 +15,8 @@ use crate::wording::join_names;
 /// The data directories of this server's host.
 #[derive(Clone, Default, Debug)]
 pub struct HostDisks {
+    /// The `--host` of this start, which may differ from the member's host in the layout. `None` on a gateway.
+    pub host: Option<String>,
     /// This member's directory. `None` on a gateway.
     pub own_path: Option<PathBuf>,
     pub own_drive: Option<Drive>,

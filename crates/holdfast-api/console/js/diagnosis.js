@@ -2,13 +2,15 @@
 // The health of the cluster on top of each page. The overview says what broke, what is at risk and what to do, and has the
 // findings behind a click. Every other page gets one line and one action.
 
+import { cutsFigure } from "./cuts.js";
 import { h, sign, withCode } from "./dom.js";
 import { sayProblem } from "./notice.js";
 
 /**
  * @typedef {{ kind: string, message: string, what_to_do: string }} Finding
  * @typedef {{ problem: string, risk: string, action: string, recoverable: boolean, has_proposal: boolean, others: Finding[] }} Diagnosis
- * @typedef {{ level: string, headline: string, diagnosis?: Diagnosis | null, findings?: Finding[], tips?: string[], node?: { name: string } }} Health
+ * @typedef {{ cuts?: import("./cuts.js").Cut[], members?: import("./cuts.js").Member[] }} Links
+ * @typedef {{ level: string, headline: string, diagnosis?: Diagnosis | null, findings?: Finding[], tips?: string[], node?: { name: string } } & Links} Health
  */
 
 /** The kinds of findings that end without anybody's action, so their advice is not shown. */
@@ -42,11 +44,12 @@ export function healthLine({ level, headline, diagnosis }, mayRecover) {
 }
 
 /** @type {(health: Health, mayRecover: boolean, showsDetails: boolean) => HTMLElement} */
-export function healthInFull({ level, headline, diagnosis, findings = [], tips = [], node }, mayRecover, showsDetails) {
+export function healthInFull({ level, headline, diagnosis, findings = [], tips = [], node, cuts = [], members = [] }, mayRecover, showsDetails) {
   const offersRecovery = mayRecover && diagnosis && diagnosis.has_proposal;
   const remarks = [...(diagnosis?.others ?? []).map((other) => `Also: ${other.message}`), ...tips];
   return h("div", { class: "health" }, sign(level), h("div", {},
     diagnosis ? threeLines(diagnosis) : h("p", {}, headline),
+    h("div", {}, cuts.length > 0 && cutsFigure(cuts, members)),
     h("div", {}, remarks.map((text) => h("div", {}, withCode(text)))),
     h("div", {}, offersRecovery && recoverButton(diagnosis.recoverable)),
     h("details", { open: showsDetails, hidden: !findings.length }, h("summary", {}, "Details"),

@@ -181,6 +181,7 @@ export function plainStateOf(one) {
   if (one.up && one.state === "suspect") return ["watch", "does not answer"];
   if (one.up) return ["good", /spare|leaving/.test(one.role) ? one.role : "up"];
   if (idleOf(one)) return ["alarm", IDLE_WORDS[idleOf(one).cause] ?? "failed"];
+  if (live.view?.cuts?.some((cut) => cut.from === one.id || cut.to === one.id)) return ["watch", "runs, but cut off"];
   if (one.state === "stopped") return ["alarm", "stopped"];
   if (one.state === "up" || one.state === "suspect") return ["alarm", "lost just now"];
   if (one.state === "unheard") return ["alarm", "not seen yet"];

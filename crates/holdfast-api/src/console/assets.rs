@@ -42,6 +42,7 @@ files![
     "js/hosts.js",
     "js/erasure.js",
     "js/bays.js",
+    "js/cuts.js",
     "js/diagnosis.js",
     "js/dialog.js",
     "js/patch.js",

@@ -63,6 +63,12 @@ pub enum StepKind {
     Stop,
     /// Change the server's flags, variables or configuration file.
     CorrectSettings,
+    /// Check the network between members, and restore what is cut.
+    CheckNetwork,
+    /// Stop the second process of a member that runs twice.
+    StopTwin,
+    /// Move disks out of the machine of another host.
+    MoveDisk,
     /// Check a disk and the kernel's log.
     CheckDisk,
     /// Mount the disk that has served at the path.

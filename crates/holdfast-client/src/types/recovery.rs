@@ -27,6 +27,21 @@ pub struct ClusterGuidance {
     pub comparisons: Vec<PendingComparison>,
     /// The number of further comparisons that members want
     pub comparisons_unlisted: u64,
+    /// The links that are cut between running members. Members before release 0.6.0 report none
+    pub cuts: Vec<CutLink>,
+}
+
+/// A link between two running members that does not work
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct CutLink {
+    /// The id of a member that cannot reach `to`
+    pub from: String,
+    /// The id of the other member
+    pub to: String,
+    /// Whether the direction from `to` to `from` works
+    pub is_one_way: bool,
 }
 
 /// The most urgent cause among the findings, together with its consequences

@@ -5,11 +5,12 @@
 //!
 //! **Weak**: the budget is only as recent as gossip, and ignores writes whose client asked for a lower W.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use crate::layout::FailureUnit::{Host, Member, Zone};
 use crate::layout::copies::DEFAULT_ROW;
-use crate::layout::{CodeFacts, Layout, Member, MemberRole, N_ALL, QuorumsInUse};
+use crate::layout::{CodeFacts, FailureUnit, Layout, Losses, MemberRole, N_ALL, QuorumsInUse};
 use crate::types::erasure::Code;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
@@ -44,16 +45,6 @@ pub enum Service {
     Partial,
 }
 
-/// The members that count against the budget, besides those that are refilling, damaged or removed.
-#[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Losses {
-    /// Members that are down, or whose removal is being voted on.
-    pub down: BTreeSet<NodeId>,
-    /// Members that report a missing copy of some object, which lowers the budget. Only members in
-    /// [`CodeFacts::damaged`] also prevent a removal, because a piece of an unfinished upload can be missing for ever.
-    pub damaged: BTreeSet<NodeId>,
-}
-
 /// The reason why every acknowledged write survives the loss of a set of members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cover {
@@ -64,10 +55,8 @@ pub(crate) enum Cover {
     Host,
 }
 
-/// Returns a member's failure domain: its host or its zone.
-type GroupOf = fn(&Member) -> &str;
-const HOST: GroupOf = |member| &member.host;
-const ZONE: GroupOf = |member| &member.zone;
+/// For a margin that counts no present losses.
+const NONE_LOST: fn(&NodeId) -> bool = |_| false;
 
 /// A set of homes, and how many of them a request needs.
 type HomeSet<'a> = (&'a [NodeId], usize);
@@ -76,7 +65,27 @@ impl Layout {
     /// Computes how many more members, hosts or zones the cluster can lose.
     #[must_use]
     pub fn budget(&self, facts: &CodeFacts, losses: &Losses) -> Budget {
-        let (quorums, lost) = (self.quorums_of(facts), self.lost_members(&losses.down, facts));
+        let budget = self.budget_without(&losses.down, facts, losses);
+        // A cut makes requests fail, but destroys nothing. So it changes neither `durable_disks` nor `is_exceeded`.
+        let ways = losses.ways_around_cuts().into_iter().filter(|way| !way.is_empty());
+        let around = ways.map(|cut_off| self.budget_without(&(&losses.down | &cut_off), facts, losses));
+        let best = around.max_by_key(|way| (way.service == Service::Full, way.writable_disks, way.hosts, way.zones));
+        best.map_or(budget, |best| Budget {
+            // Half of a machine serves reads only while the other half is down, and not while that is cut off (rule T5).
+            disks: best.writable_disks,
+            service: match best.service {
+                Service::Full => Service::Full,
+                Service::ReadOnly | Service::Partial => Service::Partial,
+            },
+            durable_disks: budget.durable_disks,
+            is_exceeded: budget.is_exceeded,
+            ..best
+        })
+    }
+
+    /// The budget without the `down` members, if all others reach each other.
+    fn budget_without(&self, down: &BTreeSet<NodeId>, facts: &CodeFacts, losses: &Losses) -> Budget {
+        let (quorums, lost) = (self.quorums_of(facts), self.lost_members(down, facts));
         let cover = self.cover_with(&lost, &quorums, facts);
         let unsound = self.unsound_members(&(&lost | &losses.damaged), facts);
         let durable_disks = match self.cover_with(&unsound, &quorums, facts) {
@@ -92,35 +101,34 @@ impl Layout {
             has_undecided && with_damaged != lost && self.cover_with(&with_damaged, &quorums, facts).is_none();
 
         let sets = self.home_sets(facts);
-        let spare_without = |absent: &BTreeSet<NodeId>| {
-            let spare_homes = |(homes, needed): &HomeSet<'_>| {
-                let left = homes.iter().filter(|home| !absent.contains(home)).count();
-                left.checked_sub(*needed)
-            };
-            sets.iter().map(spare_homes).min().flatten().filter(|_| !is_exceeded)
+        let margin = |unit, absent: &BTreeSet<NodeId>| {
+            let of_set = |(homes, needed): &HomeSet<'_>| self.margin(*homes, *needed, unit, |at| absent.contains(at));
+            sets.iter().map(of_set).min().flatten().filter(|_| !is_exceeded)
         };
-        let spare = spare_without(&lost);
+        let spare = margin(Member, &lost);
         // A home refuses writes of a damaged record, whose repair would wait for a lost home (rule D2).
-        let writable_disks = spare_without(&with_damaged).unwrap_or(0).min(durable_disks);
+        let writable_disks = margin(Member, &with_damaged).unwrap_or(0).min(durable_disks);
         let until_half = self.losses_until_half(&lost, facts).filter(|_| !is_exceeded);
         let ends_in_half = |count: &usize| *count == writable_disks + 1 && *count <= durable_disks;
 
         // During a layout change the budget allows no loss of a whole host or zone: `Cover::Host` may end any moment.
-        let survives_any = |group: GroupOf| {
+        // A moved member has the same effect, because writes are spread by the hosts that the layout names (rule K6).
+        let survives_any = |unit| {
             unsound.is_empty()
                 && !self.is_joint()
-                && self.are_writes_in_several(group, &quorums)
-                && (sets.iter()).all(|(homes, needed)| homes.len() >= needed + self.most_in_one(group, *homes))
+                && losses.moved.is_empty()
+                && self.are_writes_in_several(unit, &quorums)
+                && margin(unit, &unsound) > Some(0)
         };
         let has_crossed = !facts.has_hints && facts.stray_holders.is_empty();
         let do_zones_count =
             !self.has_stand_ins_within_zones() || self.settings.zones.rule != ZoneRule::Ignored && has_crossed;
         let budget = Budget {
             disks: until_half.filter(ends_in_half).unwrap_or(writable_disks),
-            hosts: self
+            hosts: (self.with_moved_members(losses).as_ref().unwrap_or(self))
                 .hosts_within(writable_disks, &lost, facts)
-                .max((self.settings.members_are_disks && survives_any(HOST)).into()),
-            zones: (do_zones_count && survives_any(ZONE)).into(),
+                .max((self.settings.members_are_disks && survives_any(Host)).into()),
+            zones: (do_zones_count && survives_any(Zone)).into(),
             writable_disks,
             durable_disks,
             is_exceeded: is_exceeded || is_exceeded_by_damage,
@@ -207,7 +215,7 @@ impl Layout {
         let mut count = lost.len();
         if Planted::OnlyHomesCounted.is(planted) {
             let n = self.default_settings().n;
-            let lost_homes = |at| self.old_homes(at, n).filter(|home| lost.contains(home)).count();
+            let lost_homes = |at| self.homes_among(self.old_homes(at, n), lost);
             count = self.partitions().map(lost_homes).max().unwrap_or(0);
         }
         if let Some(left) = allowed.checked_sub(count) {
@@ -216,10 +224,10 @@ impl Layout {
         let voters = self.old_list(Partition(0), N_ALL);
         let may_vote = |node: &&NodeId| self.old_witness().is_none() || voters.contains(node);
         let without_spares = lost.iter().filter(|node| !self.is_spare_or_drained_spare(**node));
-        let is_covered = self.most_in_one(HOST, lost) == lost.len()
+        let is_covered = self.are_in_one_host(lost)
             && without_spares.filter(may_vote).count() < majority(voters.len())
             && self.settings.members_are_disks
-            && self.are_writes_in_several(HOST, quorums);
+            && self.are_writes_in_several(Host, quorums);
         is_covered.then_some(Cover::Host)
     }
 
@@ -262,14 +270,16 @@ impl Layout {
     }
 
     /// Whether no quorum of homes fits into one host or zone. If so, rules K6, Z2 and E3 spread all other writes too.
-    fn are_writes_in_several(&self, group: GroupOf, quorums: &QuorumsInUse) -> bool {
+    fn are_writes_in_several(&self, unit: FailureUnit, quorums: &QuorumsInUse) -> bool {
         let quorums = self.write_quorums(quorums);
+        let keeps = |homes: &[NodeId], needed| self.margin(homes, needed, unit, NONE_LOST) > Some(0);
         let is_spread = |partition| {
-            let keeps_k = |code: Code| {
-                let homes = self.old_slot_holders(partition, code);
-                homes.len() >= usize::from(code.k()) + self.most_in_one(group, &homes)
+            let keeps_k = |code: Code| keeps(&self.old_slot_holders(partition, code), code.k().into());
+            // Any W of the homes may have a write, so one of them is left only if all but W - 1 are.
+            let keeps_copy = |(n, w): &(u8, usize)| {
+                let homes = self.old_list(partition, *n);
+                keeps(homes, (homes.len() + 1).saturating_sub(*w))
             };
-            let keeps_copy = |(n, w): &(u8, usize)| self.most_in_one(group, self.old_list(partition, *n)) < *w;
             quorums.iter().all(keeps_copy) && self.codes_in_use().all(keeps_k)
         };
         !self.is_moving_chunks() && self.partitions().all(is_spread)
@@ -312,34 +322,20 @@ impl Layout {
             && !self.is_joint()
             && facts.refilling.is_empty()
             && disks.len().is_multiple_of(2)
-            && self.most_in_one(HOST, disks) == disks.len();
-        let lost_count = disks.iter().filter(|disk| lost.contains(disk)).count();
-        (disks.len() / 2).checked_sub(lost_count).filter(|_| may_serve)
+            && self.are_in_one_host(disks);
+        (self.margin(disks, disks.len() / 2, Member, |disk| lost.contains(disk))).filter(|_| may_serve)
     }
 
     /// How many hosts, the largest first, can fail without losing more than `members_max` further members.
     fn hosts_within(&self, members_max: usize, lost: &BTreeSet<NodeId>, facts: &CodeFacts) -> usize {
         let members = self.members.iter().map(|member| &member.id);
         let left = members.filter(|node| !lost.contains(node) && self.may_hold_writes(**node, facts));
-        let mut sizes = Vec::from_iter(self.count_by(HOST, left).into_values());
-        sizes.sort_unstable();
-        let sums = sizes.iter().rev().scan(0, |sum, size| {
-            *sum += size;
-            Some(*sum)
-        });
-        sums.take_while(|sum| *sum <= members_max).count()
+        let needed = left.clone().count().saturating_sub(members_max);
+        self.margin(left, needed, Host, NONE_LOST).unwrap_or(0)
     }
 
-    fn most_in_one<'a>(&self, group: GroupOf, nodes: impl IntoIterator<Item = &'a NodeId>) -> usize {
-        self.count_by(group, nodes).into_values().max().unwrap_or(0)
-    }
-
-    fn count_by<'a>(&self, group: GroupOf, nodes: impl IntoIterator<Item = &'a NodeId>) -> BTreeMap<&str, usize> {
-        let mut counts = BTreeMap::new();
-        for member in nodes.into_iter().filter_map(|node| self.member(*node)) {
-            *counts.entry(group(member)).or_default() += 1;
-        }
-        counts
+    fn are_in_one_host<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> bool {
+        self.margin(nodes, 1, Host, NONE_LOST).unwrap_or(0) == 0
     }
 
     /// Keeps the budget from rising with W until the chunks have moved, because older writes have fewer pieces. This

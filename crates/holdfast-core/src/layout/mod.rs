@@ -2,6 +2,7 @@
 //!
 //! A layout never changes. The members of one layout choose the next (`change.rs`).
 
+mod auto_code;
 mod budget;
 mod change;
 mod code_edits;
@@ -14,6 +15,7 @@ mod half;
 mod homes;
 mod invariants;
 mod lineage;
+mod margin;
 pub(crate) mod optimise;
 pub mod rebalance;
 mod risk;
@@ -22,7 +24,6 @@ mod spares;
 mod stored_codes;
 mod stored_lists;
 mod stored_witness;
-mod survival;
 mod witness;
 mod zones;
 
@@ -31,7 +32,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub(crate) use crate::layout::budget::Cover;
-pub use crate::layout::budget::{Budget, Losses, Service};
+pub use crate::layout::budget::{Budget, Service};
 pub use crate::layout::change::{LayoutChange, LayoutEdit, LayoutRefusal, QuorumsInUse};
 pub use crate::layout::code_edits::{CodeFacts, CodeMisfit};
 pub use crate::layout::codes::CodeChoice;
@@ -43,8 +44,8 @@ pub use crate::layout::half::Half;
 pub use crate::layout::homes::N_ALL;
 use crate::layout::lineage::Lineage;
 pub use crate::layout::lineage::have_forked;
+pub use crate::layout::margin::{FailureUnit, Losses, Survival};
 pub use crate::layout::slots::Slots;
-pub use crate::layout::survival::Survival;
 pub use crate::layout::witness::{COPIES_BESIDE_WITNESS, WitnessMisfit};
 use crate::layout::witness::{lists_with_witness, witness_among};
 use crate::types::ids::{BucketId, NodeId, Partition};

@@ -9,7 +9,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::layout::{CodeFacts, Layout, N_ALL, QuorumsInUse};
+use crate::layout::{CodeFacts, FailureUnit, Layout, N_ALL, QuorumsInUse};
 use crate::types::erasure::Code;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::quorum::majority;
@@ -31,7 +31,8 @@ impl Layout {
         if self.cover_with(&lost, quorums, facts).is_some() {
             return Vec::new();
         }
-        let mut incomplete = Vec::from_iter(facts.refilling.iter().chain(&facts.damaged).copied());
+        let unsound = Vec::from_iter(facts.refilling.iter().chain(&facts.damaged).copied());
+        let mut incomplete = unsound.clone();
         // Uncovered members lack the single copies, so any other member may hold the only one (rule W3).
         if gone.iter().any(|node| !self.uncovered.contains(node)) {
             incomplete.extend(&self.uncovered);
@@ -42,10 +43,17 @@ impl Layout {
             .as_ref()
             .map(|codes| codes.steady_codes())
             .unwrap_or_default();
+        let removed = self.moving.map_or(0, |moving| usize::from(moving.removed));
         let loses_fragments = |partition: Partition| {
             self.codes_in_use().any(|code| {
-                self.lost_fragments(partition, code, gone, facts) >= fatal_losses(code, quorums)
-                    && (steady.contains(&code) || self.is_converting_with(partition, code))
+                // Each empty slot was left by a removed member, so count the larger of the two numbers and not their sum.
+                let fatal = fatal_losses(code, quorums).saturating_sub(removed.max(self.empty_slots_count(code)));
+                self.is_fatal(
+                    &self.fragment_holders(partition, code, gone, facts),
+                    fatal,
+                    gone,
+                    &unsound,
+                ) && (steady.contains(&code) || self.is_converting_with(partition, code))
             })
         };
         let is_at_risk = |at: &Partition| loses_copies(*at) || loses_fragments(*at);
@@ -61,35 +69,37 @@ impl Layout {
         (self.partitions()).any(layout.loses_copies(gone, &[], &[(N_ALL, N_ALL)].into()))
     }
 
-    /// Returns a test of whether removing the `gone` members may lose all copies of a write in a partition. Refilling
-    /// or damaged members count only where a gone member holds copies, as elsewhere the removal loses nothing more.
+    /// Returns a test of whether removing the `gone` members may lose all copies of a write in a partition.
     fn loses_copies(
         &self,
         gone: &[NodeId],
         incomplete: &[NodeId],
         quorums: &QuorumsInUse,
     ) -> impl Fn(Partition) -> bool {
-        let lost_among = move |holders: &[NodeId]| {
-            let lost = holders
-                .iter()
-                .filter(|node| gone.contains(node) || incomplete.contains(node));
-            if holders.iter().any(|node| gone.contains(node)) {
-                lost.count()
-            } else {
-                0
-            }
-        };
         // While chunks move, any chunk holder may have chunks of any partition, as did the members removed earlier.
-        let holders = lost_among(&Vec::from_iter(self.chunk_holders()));
-        let moving = self.moving.filter(|_| holders > 0);
-        let lost_anywhere = moving.map(|moving| holders + usize::from(moving.removed));
+        let holders = Vec::from_iter(self.chunk_holders());
+        let moving = self.moving.filter(|_| holders.iter().any(|node| gone.contains(node)));
         move |partition: Partition| {
             quorums.iter().any(|(n, w)| {
                 let homes = self.old_list(partition, *n);
-                let lost = lost_anywhere.unwrap_or_else(|| lost_among(homes));
-                lost >= usize::from(*w).clamp(1, majority(homes.len()))
+                let fatal = usize::from(*w).clamp(1, majority(homes.len()));
+                match moving {
+                    Some(moving) => {
+                        self.is_fatal(&holders, fatal.saturating_sub(moving.removed.into()), gone, incomplete)
+                    }
+                    None => self.is_fatal(homes, fatal, gone, incomplete),
+                }
             })
         }
+    }
+
+    /// Whether at least `fatal` of the `holders` are gone or incomplete. That needs one that is gone, because the removal
+    /// loses nothing more otherwise.
+    fn is_fatal(&self, holders: &[NodeId], fatal: usize, gone: &[NodeId], incomplete: &[NodeId]) -> bool {
+        let is_lost = |node: &NodeId| gone.contains(node) || incomplete.contains(node);
+        let needed = (holders.len() + 1).saturating_sub(fatal);
+        holders.iter().any(|node| gone.contains(node))
+            && self.margin(holders, needed, FailureUnit::Member, is_lost).is_none()
     }
 
     /// Whether a partition may have fragments of `code` because of a running conversion.
@@ -99,22 +109,11 @@ impl Layout {
             || recodings.any(|recoding| recoding.choice_in(partition.0.into()).code() == Some(code))
     }
 
-    /// How many pieces a chunk of this code may lack once the `gone` members are removed. The result is 0 if they hold
-    /// no piece, because their removal then loses nothing more.
-    fn lost_fragments(&self, partition: Partition, code: Code, gone: &[NodeId], facts: &CodeFacts) -> usize {
-        let slots = self.slots(partition, code);
-        let may_hold = |node: &NodeId| {
-            slots.contains(&Some(*node))
-                || (self.is_moving_chunks() && self.chunk_holders().any(|holder| holder == *node))
-        };
-        let is_holder = |node: &&NodeId| may_hold(node) || facts.stray_holders.contains(node);
-        let mut lost: BTreeSet<&NodeId> = gone.iter().filter(is_holder).collect();
-        if lost.is_empty() {
-            return 0;
-        }
-        lost.extend(facts.refilling.union(&facts.damaged).filter(|node| may_hold(node)));
-        // Each empty slot was left by a removed member, so count the larger of the two numbers and not their sum.
-        let removed = self.moving.map_or(0, |moving| usize::from(moving.removed));
-        lost.len() + removed.max(self.empty_slots_count(code))
+    /// The members that may hold pieces of a chunk of this code. Of the holders of strays, only `gone` ones count.
+    fn fragment_holders(&self, partition: Partition, code: Code, gone: &[NodeId], facts: &CodeFacts) -> Vec<NodeId> {
+        let mut holders = BTreeSet::from_iter(self.slots(partition, code).iter().flatten().copied());
+        holders.extend(self.chunk_holders().filter(|_| self.is_moving_chunks()));
+        holders.extend(gone.iter().filter(|node| facts.stray_holders.contains(node)));
+        Vec::from_iter(holders)
     }
 }

@@ -14,11 +14,12 @@ mod seal;
 mod sessions;
 mod udp_addresses;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdfast_core::types::ids::NodeId;
@@ -153,6 +154,20 @@ impl GossipSocket {
         self.shared.addresses.lock().set_members(others);
     }
 
+    /// Whether a fresh datagram of a member has arrived within this time.
+    #[must_use]
+    pub fn has_heard(&self, node: NodeId, within: Duration) -> bool {
+        (self.shared.addresses.lock().last_received(node)).is_some_and(|at| at.elapsed() < within)
+    }
+
+    /// The members that were seen to run twice within this time, each with the addresses of both processes.
+    #[must_use]
+    pub fn twins(&self, within: Duration) -> BTreeMap<NodeId, [SocketAddr; 2]> {
+        let addresses = self.shared.addresses.lock();
+        let recent = addresses.twins().filter(|(_, (at, _))| at.elapsed() < within);
+        recent.map(|(node, (_, both))| (node, both)).collect()
+    }
+
     /// The datagram counters since the process started.
     #[must_use]
     pub fn counters(&self) -> GossipCounters {
@@ -225,7 +240,10 @@ async fn listen(shared: Arc<Shared>, socket: tokio::net::UdpSocket, receiver: Ar
         };
         if opened.is_newest {
             let source = SocketAddr::new(source.ip().to_canonical(), source.port());
-            shared.addresses.lock().note_source(opened.from, source, Instant::now());
+            shared
+                .addresses
+                .lock()
+                .note_source(opened.from, opened.process, source, Instant::now());
         }
         for reply in opened.replies {
             shared.transmit(Some(reply), source);

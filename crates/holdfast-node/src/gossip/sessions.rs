@@ -65,6 +65,8 @@ impl ReplayWindow {
 /// A datagram that a member once sealed for this node.
 pub(super) struct OpenedDatagram {
     pub(super) from: NodeId,
+    /// The stamp of the sender's process.
+    pub(super) process: u64,
     /// The datagram's contents. They are `None` if it may be a replay, and empty if it only carried a challenge.
     pub(super) bytes: Option<Bytes>,
     /// Whether this is the member's latest datagram, so that its source address is where the member is now.
@@ -151,6 +153,7 @@ impl DatagramSessions {
             let replies = Vec::from_iter(answer.and_then(|answer| self.seal_with(from, answer, &[])));
             return Some(OpenedDatagram {
                 from,
+                process,
                 bytes: None,
                 is_newest: false,
                 replies,
@@ -172,6 +175,7 @@ impl DatagramSessions {
         let replies = again.iter().filter_map(|bytes| self.seal(from, bytes, now)).collect();
         Some(OpenedDatagram {
             from,
+            process,
             bytes: Some(bytes),
             is_newest,
             replies,

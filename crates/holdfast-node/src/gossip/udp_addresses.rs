@@ -27,6 +27,10 @@ struct Entry {
     listed: Option<SocketAddr>,
     learnt: Option<SocketAddr>,
     last_received: Option<Instant>,
+    /// The stamps of the process that sent last, and of the one before it.
+    processes: [Option<u64>; 2],
+    /// When the former process last took over again, and the addresses of both. A process that has ended never does.
+    twin: Option<(Instant, [SocketAddr; 2])>,
     looked_up: Option<Instant>,
     /// Alternates between the listed and the learnt address while the member is silent.
     turn: bool,
@@ -48,6 +52,8 @@ impl UdpAddresses {
             name,
             learnt: None,
             last_received: None,
+            processes: [None; 2],
+            twin: None,
             looked_up: None,
             turn: false,
             pending: None,
@@ -66,7 +72,10 @@ impl UdpAddresses {
         for (node, known) in std::mem::replace(self, Self::new(members)).entries {
             match self.entries.get_mut(&node) {
                 Some(entry) if entry.name == known.name => *entry = known,
-                Some(entry) => (entry.learnt, entry.last_received) = (known.learnt, known.last_received),
+                Some(entry) => {
+                    (entry.learnt, entry.last_received) = (known.learnt, known.last_received);
+                    (entry.processes, entry.twin) = (known.processes, known.twin);
+                }
                 None => {}
             }
         }
@@ -126,12 +135,28 @@ impl UdpAddresses {
         entry.listed.zip(pending)
     }
 
-    /// Notes the address from which a member has sent.
-    pub(super) fn note_source(&mut self, node: NodeId, source: SocketAddr, now: Instant) {
-        if let Some(entry) = self.entries.get_mut(&node) {
-            entry.learnt = Some(source);
-            entry.last_received = Some(now);
+    /// Notes the address from which a process of a member has sent a fresh datagram.
+    pub(super) fn note_source(&mut self, node: NodeId, process: u64, source: SocketAddr, now: Instant) {
+        let Some(entry) = self.entries.get_mut(&node) else {
+            return;
+        };
+        let [last, former] = entry.processes;
+        if let Some(other) = entry.learnt.filter(|_| former == Some(process)) {
+            entry.twin = Some((now, [source.min(other), source.max(other)]));
         }
+        if last != Some(process) {
+            entry.processes = [Some(process), last];
+        }
+        (entry.learnt, entry.last_received) = (Some(source), Some(now));
+    }
+
+    pub(super) fn last_received(&self, node: NodeId) -> Option<Instant> {
+        self.entries.get(&node)?.last_received
+    }
+
+    /// The members that were seen to run twice, each with the time of the last evidence and both addresses.
+    pub(super) fn twins(&self) -> impl Iterator<Item = (NodeId, (Instant, [SocketAddr; 2]))> {
+        (self.entries.iter()).filter_map(|(node, entry)| Some((*node, entry.twin?)))
     }
 }
 
@@ -149,7 +174,7 @@ mod tests {
         let start = Instant::now();
         let later = start + SILENT_AFTER * 2;
         assert_eq!(addresses.target(NodeId(1), start).address, Some(address(1)));
-        addresses.note_source(NodeId(1), address(2), start);
+        addresses.note_source(NodeId(1), 7, address(2), start);
         assert_eq!(addresses.target(NodeId(1), start).address, Some(address(2)));
         let aims: Vec<_> = (0..4).map(|_| addresses.target(NodeId(1), later).address).collect();
         assert!(aims.contains(&Some(address(1))) && aims.contains(&Some(address(2))));
@@ -181,5 +206,18 @@ mod tests {
         );
         assert!(addresses.target(NodeId(1), start + LOOKUP_EVERY).needs_lookup);
         assert_eq!(addresses.target(NodeId(9), start).address, None);
+    }
+
+    #[test]
+    fn a_restart_is_no_twin_but_the_return_of_a_former_process_is() {
+        let (node, now) = (NodeId(1), Instant::now());
+        let mut addresses = UdpAddresses::new([(node, address(1).to_string())].into_iter());
+        for (process, at) in [(7, 1), (7, 1), (8, 1), (9, 2), (9, 2)] {
+            addresses.note_source(node, process, address(at), now);
+        }
+        assert_eq!(addresses.twins().count(), 0);
+        addresses.set_members([(node, address(2).to_string())].into_iter());
+        addresses.note_source(node, 8, address(1), now);
+        assert!(addresses.twins().eq([(node, (now, [address(1), address(2)]))]));
     }
 }

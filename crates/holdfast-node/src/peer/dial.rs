@@ -147,6 +147,7 @@ struct UpGuard<'a> {
 
 impl Drop for UpGuard<'_> {
     fn drop(&mut self) {
+        *self.peer.changed_at.lock() = Instant::now();
         self.peer.outbox.close();
         self.peer.is_one_way.store(false, Ordering::Relaxed);
         self.shared.receiver.down(self.peer.id);
@@ -174,6 +175,7 @@ async fn session(shared: &Arc<Shared>, peer: &Arc<Peer>, turn: DialTurn<'_>) -> 
     peer.outbox.counters.connects.fetch_add(1, Ordering::Relaxed);
     info!(peer = %peer.id, actor = %theirs.actor, boot = theirs.boot, "connection to a member is open");
     let _up = UpGuard { shared, peer };
+    *peer.changed_at.lock() = Instant::now();
     peer.outbox.open();
     shared.receiver.up(&theirs);
     loop {

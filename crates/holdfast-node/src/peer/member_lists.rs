@@ -1,5 +1,6 @@
 //! Two nodes that cannot open a session tell each other who the members are, on a connection of its
 //! own. So a node that was away learns of new members, and a removed node learns that it is none.
+//! The list also shows a node whether the other has a wrong address of it.
 
 use std::io;
 use std::time::Duration;

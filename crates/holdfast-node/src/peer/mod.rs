@@ -18,7 +18,7 @@
 //!   them. It is told about those that are long on their way, for which its timers wait (rule Z1).
 //!
 //! **Weak:** large messages may overtake small ones and each other. If two processes run with the same node id, each
-//! keeps ending the other's sessions.
+//! keeps ending the other's sessions, until an operator stops one (rule F7).
 
 mod accept;
 mod dial;
@@ -69,7 +69,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::task::AbortHandle;
@@ -194,6 +194,8 @@ pub struct PeerStatus {
     pub up: bool,
     /// Whether the peer has no connection back although this node has one to it, as with NAT or a firewall.
     pub is_one_way: bool,
+    /// For how long `up` has had its value, at most since this process learned of the peer.
+    pub unchanged_for: Duration,
     /// Whether the last dial was refused because the peer runs a release that is too old (rule L8).
     pub is_too_old: bool,
     /// Messages written to the network.
@@ -234,6 +236,8 @@ struct Peer {
     /// When the member last acknowledged bytes that were waiting in the send queue, where they may delay a ping.
     backlog_moved: Mutex<Option<Instant>>,
     is_one_way: AtomicBool,
+    /// When the last session began or ended.
+    changed_at: Mutex<Instant>,
     /// The newest format level that the member has named in a greeting. 0: it has not greeted yet.
     level: AtomicU16,
     /// Whether the last dial ended in a refusal, as opposed to a session or a failure of the network.
@@ -342,6 +346,7 @@ impl Shared {
                 reads: neighbour_reads::NeighbourReader::default(),
                 backlog_moved: Mutex::new(None),
                 is_one_way: AtomicBool::new(false),
+                changed_at: Mutex::new(Instant::now()),
                 level: AtomicU16::new(0),
                 is_refused: AtomicBool::new(false),
                 redial: Notify::new(),
@@ -516,6 +521,7 @@ impl PeerConnections {
                 id: peer.id,
                 up: peer.outbox.is_up(),
                 is_one_way: peer.is_one_way.load(Ordering::Relaxed),
+                unchanged_for: peer.changed_at.lock().elapsed(),
                 is_too_old: peer.is_refused.load(Ordering::Relaxed)
                     && too_old.contains(&peer.level.load(Ordering::Relaxed)),
                 sent: count.sent.load(Ordering::Relaxed),

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::dial::timed_out;
 use super::frame::FrameKind;
 use super::frame_io::{FrameReader, WireError};
-use super::{Peer, Shared};
+use super::{Peer, Shared, member_lists};
 
 /// The ping interval. With [`PONG_WITHIN`] it detects a frozen peer within 9 s. A ping costs some 20 microseconds.
 const PING_EVERY: Duration = Duration::from_secs(4);
@@ -21,6 +21,11 @@ const FIRST_PING_EVERY: Duration = Duration::from_millis(100);
 const WAY_BACK_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How many consecutive checks may find no connection from the peer. They span more than its longest reconnect backoff.
 const WAY_BACK_MISSES_MAX: u32 = FIRST_PINGS + 3;
+/// After so many checks without a connection from the peer, this node asks which address the peer has of it. That comes
+/// before [`WAY_BACK_MISSES_MAX`], so that a wrong address is corrected before it looks like a firewall.
+const ASK_ADDRESS_AFTER: u32 = FIRST_PINGS + 1;
+/// The question is repeated only after each so many checks, because behind a firewall they go on for ever.
+const ASK_ADDRESS_EVERY: u32 = 60;
 /// The timeout of a ping. It is long, because a busy node first reads the messages that came before the ping.
 const PONG_WITHIN: Duration = Duration::from_secs(5);
 
@@ -29,9 +34,14 @@ const PONG_WITHIN: Duration = Duration::from_secs(5);
 ///
 /// `misses` counts the consecutive checks that have found no such connection. A timeout would also expire while this
 /// process is suspended, before its peers had a chance to reconnect.
-fn check_way_back(shared: &Shared, peer: &Peer, misses: &mut u32) -> Duration {
+fn check_way_back(shared: &Arc<Shared>, peer: &Peer, misses: &mut u32) -> Duration {
     let has_way_back = shared.accepted.has(peer.id);
     *misses = if has_way_back { 0 } else { misses.saturating_add(1) };
+    if *misses % ASK_ADDRESS_EVERY == ASK_ADDRESS_AFTER {
+        // The peer can send nothing, but answers on this connection. Its list has the address that it dials (rule F7).
+        let (shared, address) = (shared.clone(), peer.address.lock().clone());
+        tokio::spawn(async move { member_lists::exchange(&shared, address).await });
+    }
     let is_one_way = *misses > WAY_BACK_MISSES_MAX;
     if peer.is_one_way.swap(is_one_way, Ordering::Relaxed) != is_one_way {
         shared.receiver.one_way(peer.id, is_one_way);

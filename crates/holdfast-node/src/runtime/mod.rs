@@ -44,6 +44,7 @@ pub use config::{
 pub use damage::has_peers;
 pub use datagram::FRONTEND_DATAGRAM_BYTES_MAX;
 pub use keys::RotationError;
+pub use members::links::LinkState;
 pub use members::list::{stored_eras, stored_host};
 pub use members::returning::ReturningNode;
 pub use members::search::NoMajority;

@@ -1,13 +1,15 @@
 //! The figures of a node's runtime, for the status and the metrics. The runtime itself hands out the cluster client and
 //! the cluster's keys, so other crates get it only with an [`Operator`].
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdfast_core::layout::CodeFacts;
 use holdfast_core::node::{NodeLoad, RefillStatus, SizeSample};
 use holdfast_core::types::comparison::{ComparisonState, WantedComparison};
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
-use holdfast_node::runtime::{ReturningNode, RunningNode, SetAsideRows};
+use holdfast_node::runtime::{LinkState, ReturningNode, RunningNode, SetAsideRows};
 use holdfast_store::{Statistics, StoreFailure};
 
 use super::Operator;
@@ -91,6 +93,14 @@ impl<'a> NodeRuntime<'a> {
     pub fn check_set_aside_rows(self) -> impl FnOnce() + Send + use<> {
         let node = self.0.clone();
         move || node.check_set_aside_rows()
+    }
+
+    pub fn links(self) -> BTreeMap<NodeId, LinkState> {
+        self.0.links()
+    }
+
+    pub fn twins(self) -> BTreeMap<NodeId, [SocketAddr; 2]> {
+        self.0.twins()
     }
 
     pub fn returning_nodes(self) -> Vec<ReturningNode> {

@@ -8,6 +8,7 @@ mod autopilot;
 mod busy_disks;
 mod chord;
 mod coverage;
+mod cuts;
 mod damaged_store;
 mod deleted_runs;
 mod determinism;

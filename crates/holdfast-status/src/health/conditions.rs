@@ -24,7 +24,6 @@ impl ClusterHealth<'_> {
     pub(super) fn condition_findings(&self) -> Vec<HealthFinding> {
         let mut findings = Vec::new();
         findings.extend(self.loss_findings());
-        findings.extend(self.unreachable_members());
         findings.extend(self.stalled_disks());
         findings.extend(self.clock_jump());
         findings.extend(self.expiry_pause());

@@ -171,12 +171,7 @@ impl ClusterHealth<'_> {
     /// Says that all large objects are unreadable, if no stripe of any code has enough fragments on running members.
     fn unreadable_large_objects(&self) -> Option<String> {
         let (layout, up) = (self.layout, self.ids_up(|_| true));
-        let is_unreadable = |code: Code| {
-            layout.partitions().all(|partition| {
-                let homes = layout.slots(partition, code).iter().flatten();
-                homes.filter(|home| up.contains(*home)).count() < code.k().into()
-            })
-        };
+        let is_unreadable = |code: Code| self.fragments_among(code, &up).all(|count| count < code.k().into());
         let codes = bucket_codes(layout, self.buckets);
         let used = Vec::from_iter(layout.codes_in_use().filter(|code| codes.contains_key(code)));
         let is_coded = |(_, row): &NamedBucket<'_>| layout.target_code(row.copies()).is_some();
@@ -498,15 +493,15 @@ impl ClusterHealth<'_> {
 
     /// For each partition, how many of its `n` homes are among `members`.
     fn homes_among(&self, members: &BTreeSet<NodeId>, n: usize, set: &HomeSet) -> Vec<usize> {
+        let layout = self.layout;
         let count = |partition: Partition| {
-            let is_meant = |home: &NodeId| members.contains(home);
             if set.is_old {
-                self.layout.old_homes(partition, n as u8).filter(is_meant).count()
+                layout.homes_among(layout.old_homes(partition, n as u8), members)
             } else {
-                self.layout.preference_list(partition).take(n).filter(is_meant).count()
+                layout.homes_among(layout.preference_list(partition).take(n), members)
             }
         };
-        self.layout.partitions().map(count).collect()
+        layout.partitions().map(count).collect()
     }
 
     /// Reports the hints that wait for members that can accept them again (`is_back`), or for those that cannot.

@@ -57,11 +57,8 @@ impl HealthDiagnosis {
 impl ClusterHealth<'_> {
     /// Folds the findings, which are sorted by severity, into a diagnosis. `None` if nothing needs action.
     pub(super) fn diagnose(&self, findings: &[HealthFinding], idle: &[IdleDiskHealth]) -> Option<HealthDiagnosis> {
-        if let Some(one_way_count) = self.one_way_count() {
-            return self.diagnose_unreachable(one_way_count, findings);
-        }
-        if let Some(too_old) = self.too_old_members() {
-            return self.diagnose_too_old(too_old, findings);
+        if let Some(cause) = self.cause_without_recovery() {
+            return self.diagnose_without_recovery(cause, findings);
         }
         if let Some(outage) = Outage::of(self, idle) {
             return Some(self.diagnose_outage(&outage, findings));
@@ -126,30 +123,26 @@ impl ClusterHealth<'_> {
         Some(diagnosis)
     }
 
-    /// Diagnoses a node that running members cannot reach. They look dead to it, so it must propose no removal.
-    fn diagnose_unreachable(&self, one_way_count: u64, findings: &[HealthFinding]) -> Option<HealthDiagnosis> {
-        let are_more_down = (self.view.members.len() - self.members_up().count()) as u64 > one_way_count;
-        let is_explained = |kind| is_consequence(kind) || (kind == FindingKind::NodeDown && !are_more_down);
-        let causes = findings
-            .iter()
-            .filter(|one| needs_action(one.kind) && !is_explained(one.kind));
-        let mut causes = Vec::from_iter(causes.cloned());
-        causes.sort_by_key(|one| one.kind != FindingKind::NodeUnreachable);
-        let mut diagnosis = HealthDiagnosis::of_causes(causes)?;
-        diagnosis
-            .risk
-            .extend(self.failing_requests().map(|text| format!(" {text}")));
-        Some(diagnosis)
+    /// A cause by which running members look dead to this node: one runs twice, a link is cut, or a release is too old.
+    fn cause_without_recovery(&self) -> Option<HealthFinding> {
+        (self.twin_finding())
+            .or_else(|| self.has_own_cut().then(|| self.cut_finding()).flatten())
+            .or_else(|| self.too_old_members())
     }
 
-    /// Diagnoses a member whose release is too old. It may have writes that no other has, so no removal is proposed.
-    fn diagnose_too_old(&self, too_old: HealthFinding, findings: &[HealthFinding]) -> Option<HealthDiagnosis> {
-        let is_other = |one: &&HealthFinding| needs_action(one.kind) && !is_consequence(one.kind) && **one != too_old;
-        let mut causes = Vec::from_iter(findings.iter().filter(is_other).cloned());
-        causes.insert(0, too_old);
+    /// Proposes nothing, because the members that look dead may have writes that no other has.
+    fn diagnose_without_recovery(&self, cause: HealthFinding, findings: &[HealthFinding]) -> Option<HealthDiagnosis> {
+        // The second process of this member keeps displacing our sessions, so we cannot judge the other members.
+        let is_twin = self.twins().contains_key(&self.view.node);
+        let is_of_twins = |kind| is_twin && matches!(kind, FindingKind::NodeDown | FindingKind::NodeUnreachable);
+        let is_other = |one: &&HealthFinding| {
+            needs_action(one.kind) && !is_consequence(one.kind) && !is_of_twins(one.kind) && **one != cause
+        };
+        let others = Vec::from_iter(findings.iter().filter(is_other).cloned());
         Some(HealthDiagnosis {
-            risk: self.present_risk(findings),
-            ..HealthDiagnosis::of_causes(causes)?
+            risk: fixed_risk(cause.kind).map_or_else(|| self.present_risk(findings), str::to_owned),
+            others,
+            ..HealthDiagnosis::of_causes(vec![cause])?
         })
     }
 
@@ -198,7 +191,9 @@ impl ClusterHealth<'_> {
         let lacks_key = (findings.iter()).any(|one| matches!(one.kind, MasterKeyMissing | MasterKeyForgotten));
         let encrypted =
             lacks_key.then(|| "Requests for encrypted objects fail where the master key is missing.".to_owned());
-        let failing = [self.failing_requests(), self.unreadable_objects(), encrypted]
+        let here = if self.has_own_cut() { "Through this node: " } else { "" };
+        let own = self.failing_requests().map(|text| format!("{here}{text}"));
+        let failing = [own, self.requests_behind_cuts(), self.unreadable_objects(), encrypted]
             .into_iter()
             .flatten();
         let requests = match Vec::from_iter(failing).join(" ") {
@@ -213,7 +208,7 @@ impl ClusterHealth<'_> {
         };
         let protection = self.protection();
         let margin = match &protection.sentence {
-            sentence if !protection.is_exceeded => sentence,
+            sentence if !protection.is_exceeded || self.has_own_cut() => sentence,
             _ if self.risks_only_single_copies() => &format!("{ONLY_SINGLE_COPIES_AT_RISK}."),
             _ => "Some writes may exist only on what is missing.",
         };
@@ -227,10 +222,20 @@ fn needs_action(kind: FindingKind) -> bool {
 
 /// Whether a finding puts copies out of reach, and so explains findings such as `CopiesMissing`.
 pub(super) const fn takes_copies(kind: FindingKind) -> bool {
-    use FindingKind::{ChangeStuck, Changing, DiskFailed, DiskFull, EmptySlots, Maintenance, NodeDown, Refilling};
+    use FindingKind::{
+        ChangeStuck, Changing, DiskFailed, DiskFull, EmptySlots, Maintenance, NodeDown, NodeUnreachable, Refilling,
+    };
     matches!(
         kind,
-        NodeDown | DiskFailed | DiskFull | Refilling | EmptySlots | Maintenance | ChangeStuck | Changing
+        NodeDown
+            | NodeUnreachable
+            | DiskFailed
+            | DiskFull
+            | Refilling
+            | EmptySlots
+            | Maintenance
+            | ChangeStuck
+            | Changing
     )
 }
 
@@ -259,7 +264,7 @@ const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
             "Recent writes have fewer copies than usual, and another stop would leave them fewer still."
         }
         Kind::Unsalvaged => "They may hold the last copies of acknowledged writes, which reads miss until then.",
-        Kind::NodeUnreachable => "Requests through that node get no answer from those members.",
+        Kind::NodeRunsTwice => "Requests may fail, and writes go to either disk, so they may lack a copy.",
         Kind::DiskStalled => "Requests may be slow, and the disk may be about to fail.",
         Kind::ClockOff => "Signed requests may be refused there, and deletions free no space.",
         Kind::ClockJumped => "Accepting a wrong time would expire objects and end locks early.",

@@ -59,6 +59,7 @@ pub enum FindingKind {
     ChecksumsDiffer,
     MasterKeyForgotten,
     DeletionRefused,
+    NodeRunsTwice,
     NodeUnreachable,
     NodeDown,
     DiskFailed,
@@ -108,6 +109,7 @@ pub enum FindingKind {
     Repairing,
     SingleCopy,
     SharedDrive,
+    DiskMoved,
     WitnessSharesHost,
     WitnessStandsIn,
     Converting,
@@ -131,6 +133,7 @@ impl FindingKind {
         Self::ChecksumsDiffer,
         Self::MasterKeyForgotten,
         Self::DeletionRefused,
+        Self::NodeRunsTwice,
         Self::NodeUnreachable,
         Self::NodeDown,
         Self::DiskFailed,
@@ -180,6 +183,7 @@ impl FindingKind {
         Self::Repairing,
         Self::SingleCopy,
         Self::SharedDrive,
+        Self::DiskMoved,
         Self::WitnessSharesHost,
         Self::WitnessStandsIn,
         Self::Converting,
@@ -212,6 +216,7 @@ impl FindingKind {
             Self::VaultRefused => VAULT_REFUSED,
             Self::VaultSealed => VAULT_SEALED,
             Self::VaultUnreachable => VAULT_UNREACHABLE,
+            Self::NodeRunsTwice => "node_runs_twice",
             Self::NodeUnreachable => "node_unreachable",
             Self::NodeDown => "node_down",
             Self::DiskFailed => "disk_failed",
@@ -263,6 +268,7 @@ impl FindingKind {
             Self::Strays => "strays",
             Self::SingleCopy => "single_copy",
             Self::SharedDrive => "shared_drive",
+            Self::DiskMoved => "disk_moved",
             Self::FewerNodesThanCopies => "fewer_nodes_than_copies",
             Self::WitnessFull => "witness_full",
             Self::WitnessLow => "witness_low",
@@ -293,7 +299,8 @@ impl FindingKind {
             Self::KeyOutsideVault => "The master key is not in Vault.",
             Self::VaultSealed => "Vault is sealed.",
             Self::VaultUnreachable => "Vault cannot be reached.",
-            Self::NodeUnreachable => "A node port is blocked.",
+            Self::NodeRunsTwice => "A member runs twice.",
+            Self::NodeUnreachable => "A link is cut.",
             Self::DiskFailed => "A disk cannot be used.",
             Self::DiskStalled => "A disk does not answer.",
             Self::DiskFull => "A disk is full.",
@@ -325,6 +332,7 @@ impl FindingKind {
             Self::VersionsDiffer => "An upgrade is unfinished.",
             Self::Repairing => "A repair is under way.",
             Self::SharedDrive => "Directories share a drive.",
+            Self::DiskMoved => "A disk is in another machine.",
             Self::WitnessFull => "Large writes fail.",
             Self::WitnessLow => "The witness is short of room.",
             Self::WitnessSharesHost => "The witness shares a host.",
@@ -360,6 +368,7 @@ impl FindingKind {
                 | Self::SpaceHeld
                 | Self::SingleCopy
                 | Self::SharedDrive
+                | Self::DiskMoved
                 | Self::WitnessLow
                 | Self::WitnessSharesHost
                 | Self::FewerNodesThanCopies
@@ -371,6 +380,7 @@ impl FindingKind {
             Self::DataLoss
             | Self::ChunkShort
             | Self::ChecksumsDiffer
+            | Self::NodeRunsTwice
             | Self::Unavailable
             | Self::CertificateExpired
             | Self::MasterKeyMissing
@@ -403,6 +413,7 @@ impl FindingKind {
             | Self::VaultRefused
             | Self::VaultSealed
             | Self::VaultUnreachable
+            | Self::NodeRunsTwice
             | Self::NodeUnreachable
             | Self::NodeDown
             | Self::DiskFailed
@@ -445,7 +456,9 @@ impl FindingKind {
             Self::VaultUnreachable => "a server cannot ask Vault; it goes on if it has the master key",
             Self::ChecksumsDiffer => "pieces of one chunk disagreed in the last hour; none is dropped",
             Self::DeletionRefused => "a deletion failed its safety check. The data were kept, and a drain may not end",
-            Self::NodeUnreachable => "a node reaches others that [cannot connect back](sites.md#nat-and-firewalls)",
+            Self::NodeRunsTwice => "two processes [run as one member](maintain.md#a-member-that-runs-twice)",
+            Self::NodeUnreachable => "[a link is cut](sites.md#a-cut-link) between running members, perhaps one way",
+            Self::DiskMoved => "a disk runs [in the machine of another host](disks.md#a-disk-in-another-machine)",
             Self::NodeDown => "a node or host is down",
             Self::DiskFailed => "a [disk has failed, or cannot be used](#idle-disks)",
             Self::DiskStalled => {

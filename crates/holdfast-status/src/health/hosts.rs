@@ -63,7 +63,7 @@ impl ClusterHealth<'_> {
                 hosts.entry(self.host(member.id)).or_default().push(member);
             }
         }
-        hosts.retain(|_, disks| disks.len() > 1 && disks.iter().all(|disk| !disk.up));
+        hosts.retain(|_, disks| disks.len() > 1 && disks.iter().all(|disk| !disk.up && !self.is_reached(disk)));
         hosts
     }
 

@@ -11,7 +11,7 @@ use holdfast_objects::server::MemberStatus;
 
 use super::recovery::RECOVER;
 use super::report::RegisterReport;
-use super::steps::{Purpose, Step};
+use super::steps::{Awaited, Purpose, Step};
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
 use crate::layout_change::member_names;
 use crate::wording::{counted, dead_bytes_text, duration_text, join_names, progress_text};
@@ -28,12 +28,13 @@ impl ClusterHealth<'_> {
         let mut findings = self.damage();
         findings.extend(self.too_old_members());
         findings.extend(self.absences(idle));
-        let mut off_hosts = BTreeSet::new();
+        let (mut off_hosts, twins) = (BTreeSet::new(), self.twins());
         for member in self.members_up() {
             // Reports a wrong clock once for each host, because the host's disks share it.
             let is_new = |_: &HealthFinding| !self.has_disks() || off_hosts.insert(self.host(member.id));
             findings.extend(self.clock(member).filter(is_new));
-            findings.extend(self.refill_finding(member));
+            // A member that runs twice may refill only because it looks like an old copy of its twin (rule S1).
+            findings.extend(self.refill_finding(member).filter(|_| !twins.contains_key(&member.id)));
         }
         findings.extend(self.certificates());
         let others = [
@@ -88,9 +89,12 @@ impl ClusterHealth<'_> {
                 .filter(|(_, disks)| !disks.iter().all(|disk| has_failed(disk)))
                 .filter_map(|(host, disks)| self.absent_host_finding(host, disks)),
         );
+        let twins = self.twins();
         let absent = self.view.members.iter().filter(|member| {
             !member.up
+                && !twins.contains_key(&member.id)
                 && !member.is_too_old
+                && !self.is_cut_off(member)
                 && self.layout.role(member.id) != Some(MemberRole::Gone)
                 && !has_failed(member)
                 && !hosts.contains_key(self.host(member.id))
@@ -131,7 +135,11 @@ impl ClusterHealth<'_> {
         findings.extend((!down.is_empty()).then(|| HealthFinding {
             kind: FindingKind::NodeDown,
             text: self.down_members(&down),
-            advice: format!("{start}. {}", self.replacement_advice(&down)).into(),
+            advice: if down.iter().any(|member| self.is_reached(member)) {
+                Advice::first([Step::Wait(Awaited::ConfirmedFailure)])
+            } else {
+                format!("{start}. {}", self.replacement_advice(&down)).into()
+            },
         }));
         for member in planned {
             findings.push(FindingKind::Maintenance.says(format!("{} is down for maintenance.", member.name)));

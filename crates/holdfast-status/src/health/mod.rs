@@ -26,6 +26,7 @@ mod hosts;
 mod idle_disks;
 mod imports;
 mod key_advice;
+mod links;
 mod losses;
 mod master_key;
 mod members;
@@ -34,6 +35,7 @@ mod moves;
 mod outage;
 mod past_keys;
 mod pieces;
+mod places;
 mod policies;
 mod proposal;
 mod protection;
@@ -54,7 +56,6 @@ mod steps;
 #[cfg(test)]
 mod tests;
 mod tips;
-mod unreachable;
 mod witness;
 
 use std::cell::OnceCell;
@@ -89,12 +90,14 @@ pub use finding::{FindingKind, HealthLevel};
 pub use garbage::space_on_its_way;
 pub(crate) use garbage::{raise_garbage_backlog, raise_refused_deletions};
 pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
+pub(crate) use links::{Cut, LinkReport, Links};
 pub(crate) use losses::raise_losses;
 pub(crate) use pieces::piece_facts;
 pub use proposal::RecoveryPlan;
-pub(crate) use report::{DamageReport, MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, RecordReport, VERSION};
+pub(crate) use report::{
+    DamageReport, MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, RecordReport, VERSION, short_hash,
+};
 pub(crate) use stalled_disk::raise_stalled_disk;
-pub(crate) use unreachable::raise_unreachable;
 
 /// All inputs from which the cluster's health is judged.
 pub(crate) struct ClusterHealth<'a> {
@@ -111,6 +114,8 @@ pub(crate) struct ClusterHealth<'a> {
     pub(crate) now_ms: u64,
     /// Caches the failure budget, whose computation visits every partition. Starts empty.
     pub(crate) protection: OnceCell<Protection>,
+    /// Caches who reaches whom. Starts empty.
+    pub(crate) links: OnceCell<Links>,
 }
 
 /// The health summary: the findings, headline and diagnosis of the cluster, and the state of each member.
@@ -126,6 +131,7 @@ pub struct HealthSummary {
     /// What the cluster can still lose. `None` at a gateway.
     pub protection: Option<Protection>,
     pub losses: Losses,
+    pub(crate) cuts: Vec<Cut>,
     pub(crate) shared_drives: SharedDrives,
     pub members: BTreeMap<NodeId, MemberHealth>,
     pub(crate) idle_disks: Vec<IdleDiskHealth>,
@@ -190,6 +196,7 @@ impl HealthSummary {
             findings,
             protection: None,
             losses: Losses::default(),
+            cuts: Vec::new(),
             shared_drives: SharedDrives::default(),
             members: BTreeMap::new(),
             idle_disks: Vec::new(),
@@ -233,16 +240,18 @@ impl HealthSummary {
         )
     }
 
-    /// Whether the metrics show this kind. A member that is down because of its disk also counts as `node_down`,
-    /// because operators' alerts on that kind must keep firing. So does `vault_key_rejected` as `vault_refused`.
+    /// Whether the metrics show this kind. A member that is down because of its disk or a cut also counts as
+    /// `node_down`, because operators' alerts on that kind must keep firing. So does `vault_key_rejected` as
+    /// `vault_refused`.
     pub(crate) fn is_found(&self, kind: FindingKind) -> bool {
         let is_down = |member: &MemberHealth| !member.is_up && member.role != Some(MemberRole::Gone);
         let failed = self.idle_disks.iter().filter(|idle| !idle.is_planned);
         let mut failed = failed.filter_map(|idle| self.members.get(&idle.member?));
+        let mut cut = (self.cuts.iter().flat_map(|cut| [cut.from, cut.to])).filter_map(|end| self.members.get(&end));
         let has = |kind| self.findings.iter().any(|finding| finding.kind == kind);
         has(kind)
             || (kind == FindingKind::VaultRefused && has(FindingKind::VaultKeyRejected))
-            || (kind == FindingKind::NodeDown && failed.any(is_down))
+            || (kind == FindingKind::NodeDown && (failed.any(is_down) || cut.any(is_down)))
     }
 
     pub fn level(&self) -> HealthLevel {
@@ -264,6 +273,11 @@ impl ClusterHealth<'_> {
         findings.extend(self.idle_disk_findings(idle_disks.iter()));
         findings.extend(self.spare_findings());
         findings.extend(self.shared_drive_finding());
+        findings.extend(
+            [self.twin_finding(), self.cut_finding(), self.moved_finding()]
+                .into_iter()
+                .flatten(),
+        );
         findings.extend(self.copy_findings());
         findings.extend(self.piece_findings());
         findings.extend(self.witness_findings());
@@ -320,6 +334,7 @@ impl ClusterHealth<'_> {
             comparisons_unlisted,
             protection: Some(self.protection().clone()),
             losses: self.losses(),
+            cuts: self.links().cuts.clone(),
             shared_drives: self.shared_drives(),
             diagnosis: diagnosis.map(|found| self.with_countdown_first(self.with_witness(found, &summary.findings))),
             witness: self.witness_figures(),
@@ -337,6 +352,10 @@ impl ClusterHealth<'_> {
 
     fn nodes_text(&self, findings: &[HealthFinding], idle: &[IdleDiskHealth]) -> NodesText {
         let (all, up) = (self.view.members.len(), self.members_up().count());
+        if self.view.members.iter().any(|member| self.is_cut_off(member)) {
+            let noun = self.members_noun();
+            return NodesText::HeadlineOnly(format!("{} of {all} {noun} cannot be reached from here.", all - up));
+        }
         if up < all && self.has_disks() {
             return NodesText::HeadlineOnly(self.disks_down_text(idle));
         }

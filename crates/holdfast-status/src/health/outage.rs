@@ -1,5 +1,7 @@
 //! Finds the members that are down without the operator's intent, and names them as a person would look for them.
 
+use holdfast_core::layout::Member;
+use holdfast_core::types::member::state::MemberState;
 use holdfast_objects::server::MemberStatus;
 
 use super::idle_disks::predicates;
@@ -39,6 +41,22 @@ impl<'a> Outage<'a> {
     /// Whether an empty disk at this member's path waits to join.
     pub(super) fn has_empty_disk(&self, member: &MemberStatus) -> bool {
         (self.idle_disk(member)).is_some_and(|idle| idle.disk.cause == IdleCause::Waiting)
+    }
+
+    /// Whether this node reaches nobody outside its host or its zone, and has not been told why. Then its own line may
+    /// have failed, while the others go on.
+    pub(super) fn may_be_own_isolation(&self) -> bool {
+        let (health, layout) = (self.health, self.health.layout);
+        let is_alone_in = |group: fn(&Member) -> &String| {
+            let is_outside = |other: &&MemberStatus| {
+                layout.member(other.id).map(group) != layout.member(health.view.node).map(group)
+            };
+            let is_unexplained =
+                |dead: &MemberStatus| dead.state != MemberState::Stopped && self.idle_disk(dead).is_none();
+            let outside = Vec::from_iter(self.dead.iter().copied().filter(is_outside));
+            !health.members_up().any(|up| is_outside(&up)) && outside.into_iter().any(is_unexplained)
+        };
+        is_alone_in(|member| &member.host) || is_alone_in(|member| &member.zone)
     }
 
     /// Describes in sentences which hosts, nodes and disks are down.

@@ -3,6 +3,8 @@
 //!
 //! **Weak**: during a conversion, the old and the new code count in every partition.
 
+use std::collections::BTreeSet;
+
 use holdfast_core::layout::CodeFacts;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::NodeId;
@@ -88,19 +90,20 @@ impl ClusterHealth<'_> {
         let codes = bucket_codes(self.layout, self.buckets);
         let mut used = self.layout.codes_in_use().filter(|code| codes.contains_key(code));
         used.all(|code| {
-            self.layout.partitions().all(|partition| {
-                let homes = self.layout.slots(partition, code).iter().flatten();
-                homes.filter(|home| sources.contains(*home)).count() >= code.k().into()
-            })
+            self.fragments_among(code, &sources)
+                .all(|count| count >= code.k().into())
         })
+    }
+
+    /// For each partition, how many of a code's slots are on the `members`.
+    pub(super) fn fragments_among(&self, code: Code, members: &BTreeSet<NodeId>) -> impl Iterator<Item = usize> {
+        let layout = self.layout;
+        (layout.partitions()).map(move |at| layout.homes_among(layout.slots(at, code).iter().flatten(), members))
     }
 
     fn judge_stripes(&self, code: Code) -> Option<HealthFinding> {
         let sound = self.ids_up(|member| !self.lacks_fragments(member));
-        let in_reach = Vec::from_iter(self.layout.partitions().map(|partition| {
-            let homes = self.layout.slots(partition, code).iter().flatten();
-            homes.filter(|home| sound.contains(*home)).count()
-        }));
+        let in_reach = Vec::from_iter(self.fragments_among(code, &sound));
         let (fewest, k, width) = (
             *in_reach.iter().min()?,
             usize::from(code.k()),

@@ -1,4 +1,4 @@
-//! Collects the members that are down or damaged, as inputs of the failure budget (rule T1).
+//! Collects the members that are down, damaged or moved, and the cut links, as inputs of the failure budget (rule T1).
 
 use holdfast_client::types::protection::Protection;
 use holdfast_core::layout::Losses;
@@ -9,7 +9,11 @@ use crate::layout_change::protection;
 
 impl ClusterHealth<'_> {
     pub(super) fn losses(&self) -> Losses {
-        let is_lost = |member: &&MemberStatus| !member.up || self.view.pending_removals.contains(&member.id);
+        // What a twin has acknowledged lies on either of two disks.
+        let twins = self.twins();
+        let is_lost = |member: &&MemberStatus| {
+            !member.up || self.view.pending_removals.contains(&member.id) || twins.contains_key(&member.id)
+        };
         let down = self.view.members.iter().filter(is_lost);
         let damaged = self.reporting().filter(|(_, report)| may_lack_copy(report));
         let known = self.damaged_members();
@@ -18,6 +22,8 @@ impl ClusterHealth<'_> {
             damaged: (damaged.map(|(member, _)| member.id))
                 .chain(self.ids_up(|member| known.contains(&member.id)))
                 .collect(),
+            cuts: self.links().down.clone(),
+            moved: self.moved_members(),
         }
     }
 

@@ -70,12 +70,17 @@ impl Outage<'_> {
                 || self.health.is_swapped(dead)
                 || self.has_empty_disk(dead)
         };
-        let step = self.step_for_dead();
-        if step.plan.is_none() || self.dead.iter().all(is_confirmed) {
-            step
-        } else {
-            self.await_confirmation()
+        let is_reached = |dead: &&MemberStatus| self.health.is_reached(dead) && !self.health.is_swapped(dead);
+        let mut step = self.step_for_dead();
+        if self.dead.iter().any(is_reached) || (step.plan.is_some() && !self.dead.iter().all(is_confirmed)) {
+            return self.await_confirmation();
         }
+        if self.may_be_own_isolation() {
+            for advice in step.advice_in_recovery.iter_mut().chain([&mut step.advice]) {
+                advice.ways.splice(0..0, Advice::first([Step::CheckOwnLine]).ways);
+            }
+        }
+        step
     }
 
     fn await_confirmation(&self) -> NextStep {

@@ -1,6 +1,7 @@
 //! The report that a member sends to the others about itself, beyond what gossip carries.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use holdfast_client::types::drive::Drive;
 use holdfast_core::types::scrub::{DamageSummary, RegisterDamage};
@@ -11,6 +12,7 @@ use holdfast_objects::server::conditions::RaisedCondition;
 use serde::{Deserialize, Serialize};
 
 use super::comparisons::ScheduleReport;
+use super::links::LinkReport;
 use crate::wording::bounded_text;
 
 /// The version of this program, which members report to each other.
@@ -28,6 +30,15 @@ pub(crate) struct MemberReport {
     /// The random id of the member's current start, as in gossip. A report is obsolete after a restart.
     pub(crate) run: u64,
     pub(crate) version: String,
+    /// The [`short_hash`] of the `--host` with which the member was started. Release 0.5.0 does not send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) host: Option<u32>,
+    /// The member's links to the others. Release 0.5.0 does not send it, and receivers drop it once it is outdated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) links: Option<LinkReport>,
+    /// The ids of the first few members that run twice, each with both addresses. Receivers drop them with `links`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) twins: Vec<(u64, [SocketAddr; 2])>,
     /// The member's data directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) path: Option<String>,
@@ -154,10 +165,17 @@ impl MemberReport {
             Some(one) => one.cut_detail(one.detail.len() / 2),
             None if self.not_caught_up.len() > 1 => self.not_caught_up.truncate(1),
             None if self.returning.len() > 1 => self.returning.truncate(1),
+            None if self.twins.len() > 1 => self.twins.truncate(1),
             None => return self.hints.pop().is_some() || self.path.take().is_some() || self.old_copy.take().is_some(),
         }
         true
     }
+}
+
+/// Shortens a name for a report, where it need only be recognised.
+pub(crate) fn short_hash(name: &[u8]) -> u32 {
+    let [a, b, c, d, ..] = *blake3::hash(name).as_bytes();
+    u32::from_be_bytes([a, b, c, d])
 }
 
 /// A [`ReturningNode`] as it travels in a report.

@@ -111,12 +111,13 @@ impl ClusterHealth<'_> {
             !member.up
                 && !matches!(member.state, MemberState::Up | MemberState::Suspect)
                 && !member.is_too_old
+                && !self.is_reached(member)
                 && self.returning_as(member).is_none()
                 && self.server_of(member) == server
         };
         let is_only_loss = away.iter().all(is_gone) && self.absent_members().count() == away.len();
         let would_help = self.has_majority() && !self.has_uncovered_member_up();
-        (is_only_loss && would_help && self.one_way_count().is_none()).then_some(away)
+        (is_only_loss && would_help && !self.has_own_cut()).then_some(away)
     }
 
     fn single_copy_plan(&self, absent: &[&MemberStatus]) -> RecoveryPlan {

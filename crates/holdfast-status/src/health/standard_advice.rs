@@ -108,10 +108,9 @@ impl FindingKind {
                 "restart no server; restore the file, or put a new key into it on every server and run `holdfast \
                  secret replace master-key`"
             }
-            Self::NodeUnreachable => {
-                "let all members reach that address and port by TCP and UDP, for example through a VPN, or correct the \
-                 address that the node advertises"
-            }
+            Self::NodeRunsTwice => return Advice::first([Step::StopTwin(Vec::new())]),
+            Self::NodeUnreachable => return Advice::first([Step::RestoreLinks(Vec::new())]),
+            Self::DiskMoved => return Step::advice_on_moved_disks(Vec::new()),
             Self::DiskFailed => {
                 "check the kernel's log there; copy what can be read to a new disk (`cp -a`) before you try fsck or \
                  replace the disk"

@@ -3,7 +3,7 @@
 //! The other modules decide which steps to advise, in which order. Only this one says how a step reads and which command
 //! it runs, so the sentence and the fields of `--json` come from one value.
 
-use holdfast_client::types::advice::{AdviceStep, StepKind};
+use holdfast_client::types::advice::{Advice, AdviceStep, StepKind};
 
 /// The caution of all advice that may end in giving up (promise P14).
 pub(super) const ERASE_NOTHING: &str = "Erase nothing.";
@@ -40,6 +40,12 @@ pub(super) type Names = Vec<String>;
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     BringBack(Revival, Names),
+    /// Check the network of a machine that reaches no other, or of a zone that reaches no other.
+    CheckOwnLine,
+    /// Restore the links between these running members.
+    RestoreLinks(Names),
+    /// Stop one process of each of these members.
+    StopTwin(Names),
     /// Mount the disks of nodes that run with an empty data directory.
     MountData(Names),
     /// Check disks that hang, whose members serve again by themselves.
@@ -139,11 +145,34 @@ pub(super) enum Purpose {
     AcceptSingleCopies,
 }
 
+impl Step {
+    pub(super) fn advice_on_moved_disks(names: Names) -> Advice {
+        let moving = "stop the server there, and move each such disk back, or into a machine of its own";
+        let naming = "give each machine its own --host, if these are different machines";
+        Advice::first([AdviceStep::new(StepKind::MoveDisk, moving).of_members(names)])
+            .otherwise([AdviceStep::new(StepKind::CorrectSettings, naming)])
+    }
+}
+
 impl From<Step> for AdviceStep {
     fn from(step: Step) -> Self {
         let by_hand = |kind, text: &str| Self::new(kind, text);
         match step {
             Step::BringBack(how, names) => Self::new(StepKind::BringBack, how.text(names.len())).of_members(names),
+            Step::CheckOwnLine => by_hand(
+                StepKind::CheckNetwork,
+                "check the network here, because the others may be running",
+            ),
+            Step::RestoreLinks(names) => {
+                let text = "let all members reach each other's address and node port by TCP and UDP, for example through a \
+                            VPN, or correct the address that a node advertises";
+                by_hand(StepKind::CheckNetwork, text).of_members(names)
+            }
+            Step::StopTwin(names) => {
+                let text = "stop the one that runs from a copy of the directory or of `identity`, and keep its directory \
+                            until the status is green";
+                by_hand(StepKind::StopTwin, text).of_members(names)
+            }
             Step::MountData(names) => {
                 let text = "if the data are only not mounted there, mount the disk, and restart the node";
                 by_hand(StepKind::MountDisk, text).of_members(names)

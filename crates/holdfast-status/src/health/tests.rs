@@ -6,6 +6,7 @@ mod disks;
 mod drives;
 mod golden;
 mod held_space;
+mod links;
 mod pieces;
 mod progress;
 mod recovery;
@@ -187,6 +188,7 @@ impl Story {
             backups: &self.backups,
             now_ms: NOW_MS,
             protection: Default::default(),
+            links: Default::default(),
         }
         .judge()
     }
@@ -206,23 +208,6 @@ impl Story {
         assert!(summary.sentence.contains(part), "{}", summary.sentence);
         assert_eq!((summary.level(), summary.verdict()), (level, verdict));
     }
-}
-
-/// The status of a node behind NAT said "All requests work" while its requests timed out.
-#[test]
-fn a_node_that_others_cannot_reach_names_its_port_and_proposes_no_removal() {
-    let mut story = Story::of(4).down(4, 600);
-    story.member(1).address = "192.0.2.1:9002".to_owned();
-    let conditions = MemberConditions::default();
-    conditions.raise(FindingKind::NodeUnreachable.name(), 1, "node-4");
-    story.report(1).conditions = conditions.all();
-    let found = story.judge().diagnosis.unwrap();
-    assert!(
-        found
-            .problem
-            .starts_with("node-4 cannot connect to node-1 at 192.0.2.1:9002")
-    );
-    assert!(!found.risk.contains("All requests work") && found.plan.is_none() && found.others.is_empty());
 }
 
 /// A node on ramfs kept no reserve, and its status was green.

@@ -20,7 +20,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::health::{HealthFinding, HealthSummary, IdleDiskHealth, MemberHealth};
+use crate::health::{Cut, HealthFinding, HealthSummary, IdleDiskHealth, MemberHealth};
 use crate::json::{NodeNames, time};
 use crate::layout_change::{protection_text, role_name};
 use crate::stats::NodeStats;
@@ -95,6 +95,7 @@ fn cluster_status(backend: &Backend, view: &ClusterView, health: &HealthSummary)
         .map_or_else(Vec::new, |node| health.tips(&node.layout()));
     guidance.drives = drives.collect();
     (guidance.comparisons, guidance.comparisons_unlisted) = (health.comparisons.clone(), health.comparisons_unlisted);
+    guidance.cuts = health.cuts.iter().copied().map(Cut::json).collect();
     ClusterStatus {
         state: cluster_json(backend, view, health),
         guidance,

@@ -357,7 +357,7 @@ impl PlannedChange<'_> {
             return lines;
         }
         for (when, layout) in [("Now", self.before), ("Afterwards", self.next)] {
-            let sentence = failure_sentence(&layout.converted(), self.buckets, self.up, self.drives);
+            let sentence = failure_sentence(&layout.converted(), self.buckets, self.losses, self.drives);
             lines.push(format!("{when}: {sentence}"));
         }
         lines

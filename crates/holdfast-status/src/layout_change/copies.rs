@@ -148,7 +148,7 @@ impl PlannedChange<'_> {
             w: new.w,
             added_bytes: bytes_of(chunks_has.saturating_sub(chunks_had)),
             freed_bytes: bytes_of(chunks_had.saturating_sub(chunks_has)),
-            tolerates_afterwards: tolerances(self.next, &[(name, row)], self.up)[1]
+            tolerates_afterwards: tolerances(self.next, &[(name, row)], self.losses)[1]
                 .map(|figures| with_durable_zones(&self.next.converted(), &[(name, row)], figures)),
         };
         (

@@ -9,7 +9,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::NodeId;
 
 use super::refusal::{member_noun, members_text};
-use super::tolerance::group_sizes;
+use super::tolerance::group_count;
 use super::{NamedBucket, ONLY_SINGLE_COPIES_AT_RISK, SharedDrives, member_names};
 use crate::wording::{counted, join_names};
 
@@ -53,6 +53,7 @@ pub(crate) fn protection(
             "Losing {lost} would make requests fail, but destroy no object."
         ));
     }
+    shown.notes.extend(cut_note(layout, losses));
     if !losses.damaged.is_empty() {
         let names = member_names(layout, losses.damaged.iter().copied());
         shown
@@ -97,29 +98,34 @@ pub(crate) fn protection_text(protection: &Protection) -> String {
 pub(super) fn failure_sentence(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
-    up: &BTreeSet<NodeId>,
+    losses: &Losses,
     drives: &SharedDrives,
 ) -> String {
-    let members = layout.members().iter().map(|member| member.id);
-    let losses = Losses {
-        down: members.filter(|node| !up.contains(node)).collect(),
-        ..Losses::default()
-    };
+    // A member that the change takes out of the cluster is no loss afterwards.
+    let mut losses = losses.clone();
+    losses.down.retain(|node| layout.role(*node).is_some());
+    losses
+        .cuts
+        .retain(|ends| ends.iter().all(|end| layout.role(*end).is_some()));
+    losses.moved.retain(|node, _| layout.role(*node).is_some());
     let facts = facts_of(buckets.iter().map(|(_, row)| *row).collect());
     protection_text(&protection(layout, buckets, &facts, &losses, drives))
 }
 
-/// What stopping some members would break. `None`: the budget covers them, together with those that are `away`.
-pub fn stop_warning(
-    layout: &Layout,
-    facts: &CodeFacts,
-    away: &BTreeSet<NodeId>,
-    stopping: &[NodeId],
-) -> Option<String> {
+/// What stopping some members would break. `None`: the budget covers them, together with the `present` losses.
+pub fn stop_warning(layout: &Layout, facts: &CodeFacts, present: &Losses, stopping: &[NodeId]) -> Option<String> {
     let holds_data = |node: &NodeId| !layout.is_spare_or_drained_spare(*node);
+    // A disk that was moved into another machine stops with that machine.
+    let stops_whole = |host: &String| {
+        let mut own = layout.members().iter().filter(|member| member.host == *host);
+        own.all(|member| stopping.contains(&member.id))
+    };
+    let along = present.moved.iter().filter(|(_, host)| stops_whole(host));
+    let stopping = BTreeSet::from_iter(along.map(|(node, _)| node).chain(stopping).copied());
+    let away = &present.down | &present.damaged;
     let losses = Losses {
-        down: away.iter().chain(stopping).copied().collect(),
-        ..Losses::default()
+        down: &away | &stopping,
+        ..present.clone()
     };
     let effect = match layout.budget(facts, &losses).service {
         _ if !stopping.iter().any(holds_data) => return None,
@@ -129,17 +135,28 @@ pub fn stop_warning(
         Service::Partial => "some requests may fail",
     };
     let others = away.union(&facts.refilling).copied();
-    let cause = match member_names(
+    let others = member_names(
         layout,
         others.filter(|node| holds_data(node) && !stopping.contains(node)),
-    ) {
-        others if others.is_empty() => budget_sentence(layout, layout.budget(facts, &Losses::default())),
-        others => format!("Already down, damaged or in maintenance: {others}."),
-    };
-    Some(format!(
-        "Without {}, {effect}. {cause}",
-        member_names(layout, stopping.iter().copied())
-    ))
+    );
+    let mut causes = Vec::from_iter(cut_note(layout, &losses));
+    causes.extend((!others.is_empty()).then(|| format!("Already down, damaged or in maintenance: {others}.")));
+    if causes.is_empty() {
+        let only_moved = Losses {
+            moved: present.moved.clone(),
+            ..Losses::default()
+        };
+        causes.push(budget_sentence(layout, layout.budget(facts, &only_moved)));
+    }
+    let stopping = member_names(layout, stopping);
+    Some(format!("Without {stopping}, {effect}. {}", causes.join(" ")))
+}
+
+/// Names the ends of the cut links between members that are up.
+fn cut_note(layout: &Layout, losses: &Losses) -> Option<String> {
+    let between_living = (losses.cuts.iter()).filter(|ends| !ends.iter().any(|end| losses.down.contains(end)));
+    let ends = BTreeSet::from_iter(between_living.flatten().copied());
+    (!ends.is_empty()).then(|| format!("A link is cut between {}.", member_names(layout, ends)))
 }
 
 /// Describes a failure budget, as in "Can lose 2 disks or 1 host."
@@ -213,7 +230,7 @@ pub(super) fn tolerance_text(layout: &Layout, tolerance: Option<FailureTolerance
         Some(tolerance) if layout.settings().members_are_disks => text_for_disks(layout, tolerance),
         Some(FailureTolerance { nodes: 0, .. }) => "the next failure of a node can make requests fail".to_owned(),
         Some(FailureTolerance { nodes, zones: 0, .. }) => {
-            let has_zones = group_sizes(layout.serving(), |member| &member.zone).len() > 1;
+            let has_zones = group_count(layout.serving(), |member| &member.zone) > 1;
             let exception = if has_zones { ", but not a whole zone" } else { "" };
             format!("any {} may fail{exception}", counted(nodes, "node", "nodes"))
         }
@@ -229,7 +246,7 @@ fn text_for_disks(layout: &Layout, tolerance: FailureTolerance) -> String {
     if tolerance.nodes == 0 {
         return "the next failure of a disk can make requests fail".to_owned();
     }
-    let has_several = |group: fn(&Member) -> &String| group_sizes(layout.serving(), group).len() > 1;
+    let has_several = |group: fn(&Member) -> &String| group_count(layout.serving(), group) > 1;
     let exception = match tolerance {
         FailureTolerance { hosts: 0, .. } if has_several(|member| &member.host) => ", but not a whole host",
         FailureTolerance { zones: 0, .. } if has_several(|member| &member.zone) => ", but not a whole zone",
@@ -291,8 +308,11 @@ mod tests {
     use crate::layout_change::tests::layout_of_disks;
 
     fn sentence(layout: &Layout, buckets: &[NamedBucket<'_>], down_count: usize) -> String {
-        let up = layout.members().iter().skip(down_count).map(|member| member.id);
-        failure_sentence(layout, buckets, &up.collect(), &SharedDrives::default())
+        let losses = Losses {
+            down: layout.members()[..down_count].iter().map(|member| member.id).collect(),
+            ..Losses::default()
+        };
+        failure_sentence(layout, buckets, &losses, &SharedDrives::default())
     }
 
     #[test]
@@ -376,7 +396,10 @@ mod tests {
             stop_warning(
                 &layout,
                 &CodeFacts::default(),
-                &away.iter().copied().collect(),
+                &Losses {
+                    down: away.iter().copied().collect(),
+                    ..Losses::default()
+                },
                 &[7, 8, 9].map(NodeId),
             )
         };

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::layout::{ChangePreview, PlannedMove, PreviewedMember};
-use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, Member, MemberRole, N_ALL, QuorumsInUse};
+use holdfast_core::layout::{
+    CodeFacts, Layout, LayoutChange, LayoutEdit, Losses, Member, MemberRole, N_ALL, QuorumsInUse,
+};
 use holdfast_core::types::bucket::{Copies, Versioning};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
@@ -15,7 +17,7 @@ use super::codes::is_about_codes;
 use super::copies::bucket_summary;
 use super::failure_sentence::{failure_sentence, tolerance_text};
 use super::refusal::{leaves_no_copy, member_noun, members_text};
-use super::tolerance::{bucket_codes, group_sizes, tolerances};
+use super::tolerance::{bucket_codes, group_count, tolerances};
 use super::zones::{with_durable_zones, zone_advice};
 use super::{
     NamedBucket, ONLY_SINGLE_COPIES_AT_RISK, SharedDrives, gets_new_witness, largest_n, member_names, one_disk_warning,
@@ -48,6 +50,8 @@ pub(crate) struct PlannedChange<'a> {
     pub(crate) quorums: &'a QuorumsInUse,
     pub(crate) code_facts: &'a CodeFacts,
     pub(crate) up: &'a BTreeSet<NodeId>,
+    /// The members that are not `up`, the cut links, and the moved disks.
+    pub(crate) losses: &'a Losses,
     pub(crate) members: &'a BTreeMap<NodeId, MemberSpace>,
     pub(crate) drives: &'a SharedDrives,
     /// Whether an earlier change is still moving data.
@@ -82,7 +86,7 @@ impl PlannedChange<'_> {
         members.sort_by(|one, other| one.name.cmp(&other.name));
         let takes_us = |(node, [sends, receives]): (&NodeId, &[u64; 2])| self.next.move_us(*node, *sends.max(receives));
         let longest_us = traffic.iter().map(takes_us).max().unwrap_or(0);
-        let [meanwhile, afterwards] = tolerances(self.next, self.buckets, self.up)
+        let [meanwhile, afterwards] = tolerances(self.next, self.buckets, self.losses)
             .map(|figures| Some(self.drives.lower_tolerance(self.next, figures?)));
         let finished = self.next.converted();
         let tolerates_meanwhile = meanwhile.map(|figures| with_durable_zones(self.next, self.buckets, figures));
@@ -203,7 +207,7 @@ impl PlannedChange<'_> {
                 .then(|| settings_text(self.next.settings())),
         );
         if self.next.settings().zones.rule != self.before.settings().zones.rule {
-            let sentence = failure_sentence(self.next, self.buckets, self.up, self.drives);
+            let sentence = failure_sentence(self.next, self.buckets, self.losses, self.drives);
             lines.push(format!("With this setting: {sentence}"));
         }
         lines.extend(self.witness_summary());
@@ -246,7 +250,7 @@ impl PlannedChange<'_> {
             .map(|figures| tolerance_text(self.next, figures));
         lines.extend([format!("Meanwhile {meanwhile}."), format!("Afterwards {afterwards}.")]);
         if preview.members_are_disks || self.next.has_witness() || !bucket_codes(self.next, self.buckets).is_empty() {
-            let sentence = failure_sentence(&self.next.converted(), self.buckets, self.up, self.drives);
+            let sentence = failure_sentence(&self.next.converted(), self.buckets, self.losses, self.drives);
             lines.push(format!("Once all data have moved: {sentence}"));
         }
         if preview.members_are_disks {
@@ -261,7 +265,7 @@ impl PlannedChange<'_> {
         let [_, n] = largest_n(self.next, self.buckets);
         let hosts = |partition| {
             let homes = layout.new_homes(partition, n).iter();
-            group_sizes(homes.filter_map(|home| layout.member(*home)), |home| &home.host).len()
+            group_count(homes.filter_map(|home| layout.member(*home)), |home| &home.host)
         };
         layout.partitions().map(hosts).min().unwrap_or(0)
     }

@@ -1,7 +1,9 @@
 //! Why a change was refused, and what to do instead.
 
 use holdfast_client::shell_quote::quote;
-use holdfast_core::layout::{CodeFacts, CodeMisfit, Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
+use holdfast_core::layout::{
+    CodeFacts, CodeMisfit, FailureUnit, Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole,
+};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
 use holdfast_s3::encoding::time::iso_date;
@@ -157,7 +159,10 @@ pub(super) fn leaves_no_copy(
     };
     let is_short = |code: Code| {
         let homes = layout.slots(partition, code).iter().flatten();
-        homes.filter(|home| !removed.contains(home)).count() < usize::from(code.k())
+        (layout.margin(homes, code.k().into(), FailureUnit::Member, |home| {
+            removed.contains(home)
+        }))
+        .is_none()
     };
     buckets.iter().any(is_gone) || layout.codes_in_use().any(is_short)
 }

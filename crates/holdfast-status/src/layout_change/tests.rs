@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::zones::ChangeWithZones;
-use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, Member, QuorumsInUse};
+use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, Losses, Member, QuorumsInUse};
 use holdfast_core::registry::system_settings;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
@@ -31,6 +31,15 @@ pub(super) fn layout_of_disks(hosts: &str) -> Layout {
         }
     }
     Layout::of_disks(members, 6)
+}
+
+/// The losses if only these members are up.
+pub(super) fn losses_beside(layout: &Layout, up: &BTreeSet<NodeId>) -> Losses {
+    let members = layout.members().iter().map(|member| member.id);
+    Losses {
+        down: members.filter(|node| !up.contains(node)).collect(),
+        ..Losses::default()
+    }
 }
 
 fn member(id: u64, name: &str, host: &str, zone: &str) -> Member {
@@ -98,6 +107,7 @@ fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Va
         quorums,
         code_facts: &CodeFacts::default(),
         up,
+        losses: &losses_beside(next, up),
         members: &members,
         drives: &super::SharedDrives::default(),
         is_moving: false,

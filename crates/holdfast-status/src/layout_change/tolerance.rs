@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::layout::FailureTolerance;
-use holdfast_core::layout::{Layout, Member, N_ALL};
+use holdfast_core::layout::{Layout, Losses, Member, N_ALL};
 use holdfast_core::registry::{N_DEFAULT, system_settings};
 use holdfast_core::types::bucket::{BucketSettings, Copies};
 use holdfast_core::types::erasure::Code;
@@ -23,46 +23,53 @@ use super::{NamedBucket, settings_in};
 pub(crate) fn tolerances(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
-    up: &BTreeSet<NodeId>,
+    losses: &Losses,
 ) -> [Option<FailureTolerance>; 2] {
-    let worst = |side: usize, homes: &dyn Fn(Partition, u8) -> Vec<NodeId>| -> Option<FailureTolerance> {
+    let of_records = |side: usize, homes_of: &dyn Fn(Partition, u8) -> Vec<NodeId>| {
         let quorums: BTreeSet<(u8, u8)> = bucket_settings(layout, buckets, side)
             .map(|bucket| (bucket.n, bucket.r.max(bucket.w)))
             .collect();
-        let all = homes(Partition(0), N_ALL);
-        let mut worst = tolerance_of_homes(layout, &all, majority(all.len()).min(all.len()), up)?;
-        for partition in layout.partitions() {
-            for (n, quorum) in &quorums {
-                let homes = homes(partition, *n);
-                let needed = homes_needed(layout, homes.len(), usize::from(*quorum));
-                worst = weaker(worst, tolerance_of_homes(layout, &homes, needed, up)?);
+        let voters = homes_of(Partition(0), N_ALL);
+        let needed = majority(voters.len()).min(voters.len());
+        let mut sets = vec![(voters, needed)];
+        for (n, quorum) in quorums {
+            for homes in layout.partitions().map(|partition| homes_of(partition, n)) {
+                let needed = homes_needed(layout, homes.len(), quorum.into());
+                sets.push((homes, needed));
             }
         }
-        Some(worst)
+        sets
+    };
+    let stripe = |code: Code, slots: &[Option<NodeId>]| (slots.iter().flatten().copied().collect(), code.k().into());
+    let tolerance = |sets: &[(Vec<NodeId>, usize)]| {
+        layout.survival(sets, losses).map(|survival| FailureTolerance {
+            nodes: survival.members as u64,
+            hosts: survival.hosts as u64,
+            zones: survival.zones as u64,
+        })
     };
     let codes = bucket_codes(layout, buckets);
-    let new = worst(1, &|partition, n| layout.new_homes(partition, n).to_vec());
-    let after_move = codes.keys().fold(new, |worst, code| {
+    let new = of_records(1, &|partition, n| layout.new_homes(partition, n).to_vec());
+    let mut after_move = new.clone();
+    for code in codes.keys() {
         let slots = layout.planned_slots(*code);
-        let stripes = layout.partitions().map(|partition| slots.of(partition));
-        with_stripes(layout, worst?, *code, stripes, up)
-    });
+        after_move.extend(layout.partitions().map(|partition| stripe(*code, slots.of(partition))));
+    }
     // Beside a witness, the codes are converted to copies as the last part of the change (rule W2).
     let (at_end, afterwards) = match layout.witness() {
-        Some(_) => (after_move, new),
-        None => (new, after_move),
+        Some(_) => (&after_move, &new),
+        None => (&new, &after_move),
     };
     if !layout.is_joint() {
-        return [after_move, afterwards];
+        return [tolerance(&after_move), tolerance(afterwards)];
     }
-    let old = worst(0, &|partition, n| layout.old_homes(partition, n).collect());
+    let mut meanwhile = of_records(0, &|partition, n| layout.old_homes(partition, n).collect());
+    meanwhile.extend_from_slice(at_end);
     // Fragments stay in the old slots until the layout settles (rule E2).
-    let in_use = layout.codes_in_use().filter(|code| codes.contains_key(code));
-    let meanwhile = in_use.fold(old.zip(at_end).map(|(old, new)| weaker(old, new)), |worst, code| {
-        let stripes = layout.partitions().map(|partition| layout.slots(partition, code));
-        with_stripes(layout, worst?, code, stripes, up)
-    });
-    [meanwhile, afterwards]
+    for code in layout.codes_in_use().filter(|code| codes.contains_key(code)) {
+        meanwhile.extend(layout.partitions().map(|at| stripe(code, layout.slots(at, code))));
+    }
+    [tolerance(&meanwhile), tolerance(afterwards)]
 }
 
 /// The codes that some bucket has or is converting to, each with the smallest W of those buckets. A cluster without
@@ -81,20 +88,6 @@ pub(crate) fn bucket_codes(layout: &Layout, buckets: &[NamedBucket<'_>]) -> BTre
         }
     }
     codes
-}
-
-/// Lowers the number of tolerated failures so that each of the `stripes` keeps the k fragments needed to read it.
-fn with_stripes<'a>(
-    layout: &Layout,
-    tolerance: FailureTolerance,
-    code: Code,
-    mut stripes: impl Iterator<Item = &'a [Option<NodeId>]>,
-    up: &BTreeSet<NodeId>,
-) -> Option<FailureTolerance> {
-    stripes.try_fold(tolerance, |worst, slots| {
-        let homes = Vec::from_iter(slots.iter().flatten().copied());
-        Some(weaker(worst, tolerance_of_homes(layout, &homes, code.k().into(), up)?))
-    })
 }
 
 /// The buckets' settings before (`side` 0) or after a layout change. Without buckets, those of a default one.
@@ -118,48 +111,9 @@ fn homes_needed(layout: &Layout, homes: usize, quorum: usize) -> usize {
     }
 }
 
-fn tolerance_of_homes(
-    layout: &Layout,
-    homes: &[NodeId],
-    needed: usize,
-    up: &BTreeSet<NodeId>,
-) -> Option<FailureTolerance> {
-    let living = homes.iter().filter(|home| up.contains(*home));
-    let living: Vec<&Member> = living.map(|home| layout.member(*home)).collect::<Option<_>>()?;
-    let nodes = living.len().checked_sub(needed)? as u64;
-    Some(FailureTolerance {
-        nodes,
-        hosts: groups_within(&group_sizes(living.iter().copied(), |home| &home.host), nodes),
-        zones: groups_within(&group_sizes(living.iter().copied(), |home| &home.zone), nodes),
-    })
-}
-
-/// How many of the members each host or zone has, the largest first.
-pub(super) fn group_sizes<'a>(members: impl Iterator<Item = &'a Member>, group: fn(&Member) -> &String) -> Vec<u64> {
-    let mut sizes: BTreeMap<&String, u64> = BTreeMap::new();
-    for member in members {
-        *sizes.entry(group(member)).or_default() += 1;
-    }
-    let mut sizes: Vec<u64> = sizes.into_values().collect();
-    sizes.sort_unstable_by(|one, other| other.cmp(one));
-    sizes
-}
-
-/// How many of the largest hosts or zones together have at most `members_max` members.
-fn groups_within(sizes: &[u64], members_max: u64) -> u64 {
-    let sums = sizes.iter().scan(0, |sum, size| {
-        *sum += size;
-        Some(*sum)
-    });
-    sums.take_while(|sum| *sum <= members_max).count() as u64
-}
-
-fn weaker(one: FailureTolerance, other: FailureTolerance) -> FailureTolerance {
-    FailureTolerance {
-        nodes: one.nodes.min(other.nodes),
-        hosts: one.hosts.min(other.hosts),
-        zones: one.zones.min(other.zones),
-    }
+/// How many hosts or zones the members lie in.
+pub(super) fn group_count<'a>(members: impl Iterator<Item = &'a Member>, group: fn(&Member) -> &String) -> usize {
+    BTreeSet::from_iter(members.map(group)).len()
 }
 
 #[cfg(test)]
@@ -181,6 +135,15 @@ mod tests {
         members.fold(0, |bits, (place, member)| {
             bits | u32::from(nodes.contains(&member.id)) << place
         })
+    }
+
+    fn losses_of(layout: &Layout, down: u32) -> Losses {
+        let members = layout.members().iter().enumerate();
+        let down = members.filter(|(place, _)| down >> place & 1 == 1);
+        Losses {
+            down: down.map(|(_, member)| member.id).collect(),
+            ..Losses::default()
+        }
     }
 
     /// Tries every set of members, of hosts and of zones. `holds` is given the members that have failed.
@@ -205,11 +168,7 @@ mod tests {
 
     fn compare(layout: &Layout, bucket: BucketSettings, down: u32) {
         let all = layout.members().len() as u32;
-        let ids = layout.members().iter().enumerate();
-        let up = ids
-            .filter(|(place, _)| down >> place & 1 == 0)
-            .map(|(_, member)| member.id);
-        let (up, buckets) = (up.collect(), [("photos", bucket)]);
+        let (losses, buckets) = (losses_of(layout, down), [("photos", bucket)]);
         let homes = layout
             .partitions()
             .map(|at| bits(layout, layout.new_homes(at, bucket.n)));
@@ -223,7 +182,7 @@ mod tests {
         };
         let case = format!("{:?}, {bucket:?}, down {down:b}", layout.members());
         assert_eq!(
-            tolerances(layout, &buckets, &up)[1],
+            tolerances(layout, &buckets, &losses)[1],
             by_brute_force(layout, serves),
             "{case}"
         );
@@ -235,9 +194,6 @@ mod tests {
             for (k, m, down) in [(2, 1, 0), (2, 2, 0), (4, 1, 0), (4, 2, 0), (4, 2, 1), (3, 2, 0b111)] {
                 let code = Code::new(k, m).unwrap();
                 let layout = layout_of_disks(hosts).with_default_code(code).unwrap();
-                let members = layout.members().iter().enumerate();
-                let up = members.filter(|(place, _)| down >> place & 1 == 0);
-                let up = up.map(|(_, member)| member.id).collect();
                 let has = |failed: u32, copies_min: u32| {
                     let left = |nodes: &[NodeId]| (bits(&layout, nodes) & !(failed | down)).count_ones();
                     layout.partitions().all(|at| {
@@ -248,7 +204,7 @@ mod tests {
                 let all = layout.members().len() as u32;
                 let serves = |failed: u32| has(failed, 2) && 2 * (all - (failed | down).count_ones()) > all;
                 assert_eq!(
-                    tolerances(&layout, &[], &up)[1],
+                    tolerances(&layout, &[], &losses_of(&layout, down))[1],
                     by_brute_force(&layout, serves),
                     "{hosts}, {code}, down {down:b}"
                 );

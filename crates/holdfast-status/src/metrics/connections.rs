@@ -56,6 +56,7 @@ mod tests {
             id: NodeId(id),
             up: true,
             is_one_way: false,
+            unchanged_for: std::time::Duration::ZERO,
             sent: 0,
             sent_bytes: 0,
             dropped_full: 0,

@@ -12,7 +12,9 @@ use holdfast_core::node::HandoverStage;
 use holdfast_core::types::comparison::{ComparisonObstacle, ComparisonState};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::member::state::MemberState;
 use holdfast_node::clock::unix_ms;
+use holdfast_node::runtime::LinkState;
 use holdfast_objects::features::backup::history::BackupHistory;
 use holdfast_objects::features::expiry::pause;
 use holdfast_objects::server::{CertificateValidity, ClusterView, MemberStatus, NodeControl, NodeRuntime, Operator};
@@ -25,9 +27,9 @@ use super::piece_meter::PieceMeter;
 use super::record_meter::{RecordMeter, count_moving};
 use crate::disk_reading::READ_WITHIN;
 use crate::health::{
-    ClusterHealth, DamageReport, HealthSummary, MemberReport, RecordReport, ScheduleReport, VERSION,
+    ClusterHealth, DamageReport, HealthSummary, LinkReport, MemberReport, RecordReport, ScheduleReport, VERSION,
     clear_recorded_backups, piece_facts, raise_garbage_backlog, raise_losses, raise_refused_deletions,
-    raise_stalled_disk, raise_unreachable,
+    raise_stalled_disk, short_hash,
 };
 use crate::layout_change::named_buckets;
 use crate::stats::most_owed;
@@ -40,8 +42,15 @@ const STATUS_ASKS_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// Readers that poll on every node, such as Prometheus, reuse the reports for this time multiplied by the
 /// number of members. So a node sends at most ten requests and ten reports a second for them.
 const REUSED_PER_MEMBER: Duration = Duration::from_millis(100);
-/// How long a reader waits for the reports of members that are up and do not answer.
+/// How long a reader waits for the reports of members that are up and do not answer, on top of their distance.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(300);
+/// The longest round trip that prolongs this wait. The last ping may have met a member that stood still.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
+/// How long before the last request a report may have arrived, if its links are to count. An older one may call a member
+/// up that has died since, and this node would take its own view for a cut.
+const LINKS_VALID_FOR: Duration = Duration::from_secs(5);
+/// Limits the twins that a report lists, because it must fit into one datagram.
+const TWINS_MAX: usize = 3;
 /// After a preview has asked for sizes, reports include the size of the store for this long.
 const SIZE_WANTED_FOR: Duration = Duration::from_secs(2);
 /// How long a measured size of the store is reported. An older one is from an earlier preview, or the disk hangs.
@@ -74,6 +83,15 @@ impl MemberReports {
     fn current(&self, member: &MemberStatus) -> Option<&(Instant, MemberReport)> {
         let received = self.received.get(&member.id);
         received.filter(|(_, report)| member.facts.as_ref().is_none_or(|facts| facts.run == report.run))
+    }
+
+    /// The report of a member's present run. One that is no answer to a recent request says nothing about links.
+    fn valid(&self, member: &MemberStatus) -> Option<MemberReport> {
+        let (at, mut report) = self.current(member)?.clone();
+        if at + LINKS_VALID_FOR < self.asked_at.unwrap_or_else(Instant::now) {
+            (report.links, report.twins) = (None, Vec::new());
+        }
+        Some(report)
     }
 
     /// When a member's report arrived, and its hash of the list of data directories that no member serves.
@@ -121,11 +139,11 @@ impl WatchState {
 
     /// Asks the members for their reports, and waits a short time for those that are up.
     pub async fn refresh_reports(&self, view: &ClusterView) {
-        if self.backend.server.node().is_none() {
+        let Some(node) = self.backend.server.node() else {
             // A gateway reports only on itself. After a timeout, it judges its master key by what it read last.
             let _ = tokio::time::timeout(ANSWERS_WITHIN, self.backend.keyring.refresh()).await;
             return self.read_master_key_file().await;
-        }
+        };
         let asked_at = self.ask_for_reports();
         self.read_for_report(view).await;
         let has_answered = |member: &MemberStatus| {
@@ -135,9 +153,15 @@ impl WatchState {
             })
         };
         let mut arrivals = self.report_arrived.subscribe();
-        let others = || view.members.iter().filter(|member| member.up && member.id != view.node);
+        // We also wait for members that only gossip holds up, because the connections of a twin keep breaking.
+        let may_answer = |member: &&MemberStatus| member.up || member.state == MemberState::Up;
+        let others = || (view.members.iter().filter(may_answer)).filter(|member| member.id != view.node);
         let answered = arrivals.wait_for(|()| others().all(has_answered));
-        let _ = tokio::time::timeout(ANSWERS_WITHIN.saturating_sub(asked_at.elapsed()), answered).await;
+        // Without the reports of far members, the status would miss a cut between them.
+        let round_trips = node.peers().into_iter().filter(|peer| peer.up);
+        let round_trip = Duration::from_micros(round_trips.map(|peer| peer.round_trip_us).max().unwrap_or(0));
+        let within = ANSWERS_WITHIN + 2 * round_trip.min(ROUND_TRIP_MAX);
+        let _ = tokio::time::timeout(within.saturating_sub(asked_at.elapsed()), answered).await;
     }
 
     /// The health of the cluster, by the reports that have arrived.
@@ -153,9 +177,7 @@ impl WatchState {
         };
         let mut reports = BTreeMap::from([(view.node, self.own_report(node, view))]);
         for member in &view.members {
-            if let Some((_, report)) = self.reports().members.current(member) {
-                reports.insert(member.id, report.clone());
-            }
+            reports.extend(self.reports().members.valid(member).map(|report| (member.id, report)));
         }
         let registry = self.backend.cached_registry();
         ClusterHealth {
@@ -168,6 +190,7 @@ impl WatchState {
             backups: &BackupHistory::cached(&self.backend),
             now_ms: unix_ms(),
             protection: Default::default(),
+            links: Default::default(),
         }
         .judge()
     }
@@ -313,7 +336,6 @@ impl WatchState {
         let single_copies = Some(pieces.hinted).filter(|count| *count > 0 && layout.old_witness().is_some());
         let pieces = self.reports().members.pieces.read(pieces, Instant::now());
         raise_losses(&self.backend, node);
-        raise_unreachable(&self.backend.conditions, node);
         raise_garbage_backlog(&self.backend.conditions, view.forgetting);
         raise_refused_deletions(&self.backend.conditions, view.forgetting.refused);
         let refill = node
@@ -330,9 +352,13 @@ impl WatchState {
         returning.retain(|one| view.members.iter().any(|member| member.id == one.former && !member.up));
         // Returning nodes that still need the operator's approval come first, because the list is cut.
         returning.sort_by_key(|one| one.is_approved);
+        let twins = node.running().map(NodeRuntime::twins).unwrap_or_default();
         MemberReport {
             run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
             version: VERSION.to_owned(),
+            host: (self.disks.host.as_ref()).map(|host| short_hash(host.as_bytes())),
+            links: (node.running()).map(|running| LinkReport::new(&layout, &self.own_links(running, view))),
+            twins: twins.into_iter().take(TWINS_MAX).map(|(id, at)| (id.0, at)).collect(),
             path: self.own_path(),
             drive: self.disks.own_drive.clone(),
             drive_ids: drive_ids(&self.disks.own_devices),
@@ -365,7 +391,7 @@ impl WatchState {
                 .map(|disk| (disk.used, disk.total)),
             metadata: (node.disk().and_then(|disk| disk.metadata_device()))
                 .map(|(device, is_full)| (device.used, device.total, is_full)),
-            file_system: node.disk().and_then(|disk| disk.device()).and_then(file_system_id),
+            file_system: node.disk().and_then(|disk| disk.device()).map(file_system_id),
             is_full: node.disk().is_some_and(|disk| disk.is_full()),
             dead_bytes: (node.running().map(|running| running.store_statistics().dead_bytes))
                 .filter(|bytes| *bytes > 0),
@@ -388,6 +414,21 @@ impl WatchState {
                 .map(|id| id.0)
                 .collect(),
         }
+    }
+
+    /// This node's links. A member whose disk hangs still reports that by datagrams, which are no sign of a cut.
+    fn own_links(&self, running: NodeRuntime<'_>, view: &ClusterView) -> BTreeMap<NodeId, LinkState> {
+        let mut links = running.links();
+        for failed in self
+            .reported_disks(view)
+            .into_iter()
+            .filter_map(|idle| idle.disk.member)
+        {
+            if let Some(link) = links.get_mut(&NodeId(failed)).filter(|link| !link.is_up()) {
+                *link = LinkState::JustDown;
+            }
+        }
+        links
     }
 
     /// Counts this node's records while some move. That visits the fingerprints of all of them.
@@ -444,17 +485,16 @@ fn has_refilling_member(view: &ClusterView) -> bool {
 
 /// Identifies a file system by a hash of its device and of the running kernel. Without Linux's boot id, equal devices
 /// of two machines count as one, so the estimate of the room errs on the safe side.
-fn file_system_id(device: u64) -> Option<u32> {
+fn file_system_id(device: u64) -> u32 {
     device_id(&device.to_be_bytes())
 }
 
 /// Hashes devices into drive ids. Empty without a boot id: equal names on two machines would lower the failure budget.
 fn drive_ids(devices: &[String]) -> Vec<u32> {
     let known = devices.iter().filter(|_| !BOOT_ID.is_empty()).take(DRIVE_IDS_MAX);
-    known.filter_map(|device| device_id(device.as_bytes())).collect()
+    known.map(|device| device_id(device.as_bytes())).collect()
 }
 
-fn device_id(device: &[u8]) -> Option<u32> {
-    let hash = blake3::Hasher::new().update(&BOOT_ID).update(device).finalize();
-    hash.as_bytes().first_chunk().copied().map(u32::from_be_bytes)
+fn device_id(device: &[u8]) -> u32 {
+    short_hash(&[&BOOT_ID, device].concat())
 }

@@ -536,6 +536,7 @@ fn api_config(setup: NodeSetup<'_>, node: &RunningNode) -> ApiConfig {
     ApiConfig {
         session_key: Some(node.identity().secret.derive("console sessions")),
         disks: HostDisks {
+            host: Some(config.host.clone()),
             // The data directory without a trailing slash, which is how the launcher names idle directories.
             own_path: (std::path::absolute(&config.data).ok()).map(|path| path.components().collect()),
             own_drive: drive::drive_of(&config.data),

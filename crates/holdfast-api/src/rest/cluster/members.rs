@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use holdfast_client::types::cluster::MaintenanceState;
 use holdfast_client::types::protection::MaintenancePreview;
 use holdfast_client::types::status::Success;
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{Layout, Losses};
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::access::Caller;
 use holdfast_status::json::view::{ClusterStatus, cluster_status_json};
@@ -105,16 +105,16 @@ fn named_members(layout: &Layout, name: &str) -> ApiResult<(Vec<NodeId>, Option<
 async fn warning_of_stop(app: &RestState, layout: &Layout, stopping: &[NodeId]) -> Option<String> {
     let (view, health) = app.watch.state().current_health().await;
     let facts = app.backend.server.node()?.running()?.code_facts();
-    let mut away = &health.losses.down | &health.losses.damaged;
-    away.extend(
+    let mut losses = health.losses;
+    losses.down.extend(
         view.members
             .iter()
             .filter(|member| member.maintenance)
             .map(|member| member.id),
     );
-    let warning = stop_warning(layout, &facts, &away, stopping)?;
+    let warning = stop_warning(layout, &facts, &losses, stopping)?;
     Some(
-        match auto_advice(layout).filter(|_| away.is_empty() && stopping.len() < layout.serving().count()) {
+        match auto_advice(layout).filter(|_| losses == Losses::default() && stopping.len() < layout.serving().count()) {
             Some(why) => format!("{warning} {why} Run `holdfast cluster erasure auto` first."),
             None => warning,
         },

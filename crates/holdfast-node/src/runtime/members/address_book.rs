@@ -6,6 +6,10 @@
 //! later timestamp than before, and the latest one counts. Every member keeps the moves on disk, because a member may
 //! have moved long ago and be down now.
 //!
+//! A member may also find that the others have a wrong address of it, because a copy of its directory has run elsewhere.
+//! They tell it so over a standing session. Without one, it fetches their list ([`crate::peer`]). Either way it then
+//! announces its address anew.
+//!
 //! When all members move at once, seeds bring the first two together ([`crate::runtime::members::search`]).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -182,17 +186,14 @@ impl AddressBook {
         let mut changes = Changes::default();
         for moves in moves {
             let known = members.entry(moves.at.node).or_insert_with(|| moves.clone());
-            if known.since_ms >= moves.since_ms {
-                continue;
-            }
             if moves.at == known.at {
-                known.since_ms = moves.since_ms;
-            } else if moves.at.node == self.me {
-                // Supersedes an announcement of this node's former addresses with a later time. This node must have
-                // lost the time at which its addresses changed, or its clock was set back.
+                known.since_ms = known.since_ms.max(moves.since_ms);
+            } else if moves.at.node == self.me && moves.since_ms >= known.since_ms {
+                // Supersedes an announcement of other addresses of this node with a later time. A copy of its directory
+                // may have run there, or its clock was set back.
                 known.since_ms = moves.since_ms + 1;
                 changes.contradicts_own = true;
-            } else {
+            } else if moves.since_ms > known.since_ms {
                 *known = moves;
                 changes.others_moved = true;
             }
@@ -260,6 +261,8 @@ impl Inner {
         for (node, address) in &now {
             if let Some(from) = before.get(node).filter(|before| *before != address) {
                 tracing::info!(member = %node, from, to = address, "a member has a new address");
+                // A session that still stands leads to another process than the one that has announced this address.
+                self.send_moves(*node);
             }
         }
         self.use_addresses(now);
@@ -442,6 +445,24 @@ mod tests {
                 since_ms: 92
             }]
         );
+    }
+
+    /// A member that fell back to its first machine never announced its founding address, and stayed down for ever.
+    #[test]
+    fn a_founding_address_is_announced_once_the_others_have_another() {
+        let scratch = Scratch::new("fallback");
+        let ours = open(&scratch, Some(at(1, 100)), 50);
+        let record = |port, since_ms| AddressRecord {
+            at: at(1, port),
+            since_ms,
+        };
+        assert!(ours.apply(vec![record(200, 70)]).contradicts_own);
+        assert_eq!(moves_message(&ours), [record(100, 71)]);
+        assert!(
+            ours.apply(vec![record(200, 71)]).contradicts_own,
+            "a twin took the same time"
+        );
+        assert_eq!(moves_message(&ours), [record(100, 72)]);
     }
 
     #[test]

@@ -111,7 +111,13 @@ impl Inner {
         }
         let Ok(theirs) = MemberList::decode(bytes) else { return };
         let own = self.layout();
-        if theirs.layout.stamp() <= own.stamp() || own.is_rivalled_by(&theirs.layout, self.identity.node) {
+        if own.is_rivalled_by(&theirs.layout, self.identity.node) {
+            return;
+        }
+        if !theirs.moves.is_empty() {
+            self.receive_moves(from, &theirs.moves);
+        }
+        if theirs.layout.stamp() <= own.stamp() {
             return;
         }
         if own.members().len() == 1 {
@@ -121,9 +127,6 @@ impl Inner {
                 Ok(()) => self.stop_by_itself(StopReason::OldCopy),
                 Err(error) => warn!(advice = error.advice(), "cannot store the members: {error}"),
             };
-        }
-        if !theirs.moves.is_empty() {
-            self.receive_moves(from, &theirs.moves);
         }
         self.member_list.lock().former.extend(theirs.former);
         let header = MessageHeader {

@@ -1,9 +1,8 @@
 //! Holds all that is said about losses to `tests/golden/losses.txt`, so that a change of the calculation shows as a diff.
 
-use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use holdfast_core::layout::{CodeFacts, Losses};
+use holdfast_core::layout::CodeFacts;
 
 use super::*;
 use crate::layout_change::{protection_text, stop_warning, tolerances};
@@ -66,15 +65,12 @@ fn describe(story: &Story, page: &mut String) -> std::fmt::Result {
         buckets: story.buckets.iter().map(|(_, row)| *row).collect(),
         ..CodeFacts::default()
     };
-    let Losses { down, .. } = &summary.losses;
-    let warning = stop_warning(&layout, &facts, down, &[NodeId(1)]);
+    let warning = stop_warning(&layout, &facts, &summary.losses, &[NodeId(1)]);
     writeln!(page, "stopping node-1: {}", warning.unwrap_or_default())?;
-    let up = story.view.members.iter().filter(|member| member.up);
-    let up = BTreeSet::from_iter(up.map(|member| member.id));
-    let figures = tolerances(&layout, &story.buckets, &up);
+    let figures = tolerances(&layout, &story.buckets, &summary.losses);
     let figures = figures.map(|one| one.map(|one| (one.nodes, one.hosts, one.zones)));
     let quorums = facts.buckets.iter().map(|row| (row.n, row.w)).collect();
-    let at_risk = layout.at_risk_with(&Vec::from_iter(down.iter().copied()), &quorums, &facts);
+    let at_risk = layout.at_risk_with(&Vec::from_iter(summary.losses.down), &quorums, &facts);
     writeln!(page, "preview: {figures:?}, {} partitions at risk", at_risk.len())
 }
 

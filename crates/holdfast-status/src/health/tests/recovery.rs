@@ -147,7 +147,7 @@ fn only_a_loss_beyond_the_budget_gives_up_and_a_backup_comes_first() {
     let mut story = Story::of(3).with_photos().down(2, 60).down(3, 60);
     story.proposes(Some(GiveUp), advice);
     story.member(3).maintenance = true;
-    story.proposes(None, "First start node-3");
+    story.proposes(None, "Otherwise first start node-3");
 }
 
 #[test]

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::warning_beside_witness;
 use crate::layout_change::shares::StorageForm;
+use crate::layout_change::tests::losses_beside;
 use crate::layout_change::{
     ChangeResult, MemberSpace, PlannedChange, SharedDrives, explain_refusal, pin_request, require_room, resolve_request,
 };
@@ -116,6 +117,7 @@ fn preview(before: &Layout, down: &str, request: Value) -> ChangeResult<ChangePr
         quorums,
         code_facts: &CodeFacts::default(),
         up,
+        losses: &losses_beside(next, up),
         members: &BTreeMap::from_iter(before.members().iter().map(|member| (member.id, space(member)))),
         drives: &SharedDrives::default(),
         is_moving: false,

@@ -1,9 +1,9 @@
-//! Computes how many lost members, hosts and zones a chunk survives, and from that the erasure code for `auto`.
+//! Chooses the erasure code for `auto`, by the losses that its stripes survive and the room that it gives.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::layout::{Layout, Member};
+use crate::layout::{Layout, Losses, Member, Survival};
 use crate::types::erasure::Code;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::quorum::majority;
@@ -13,66 +13,23 @@ const AUTO_DATA_COUNTS: [u8; 4] = [6, 4, 3, 2];
 /// The number of parity fragments (m) that `auto` uses, so that a chunk survives two lost disks as three copies do.
 const AUTO_PARITY_COUNT: u8 = 2;
 
-/// How many arbitrary members, or else hosts, or else zones can be lost without losing a chunk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Survival {
-    pub members: usize,
-    pub hosts: usize,
-    pub zones: usize,
-}
-
-impl Survival {
-    /// Whether `self` survives at least as many lost members, hosts and zones as `other`.
-    #[must_use]
-    pub const fn covers(self, other: Self) -> bool {
-        self.members >= other.members && self.hosts >= other.hosts && self.zones >= other.zones
-    }
-}
-
-/// How many hosts or zones may be lost, the largest first, so that `needed` of `homes` are left.
-fn sites_to_spare(homes: &[&Member], needed: usize, site: fn(&Member) -> &str) -> usize {
-    let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
-    for home in homes {
-        *sizes.entry(site(home)).or_default() += 1;
-    }
-    let mut sizes: Vec<usize> = sizes.into_values().collect();
-    sizes.sort_unstable();
-    let mut left = homes.len();
-    let spared = sizes.into_iter().rev().take_while(|size| {
-        left -= size;
-        left >= needed
-    });
-    spared.count()
-}
-
 impl Layout {
     /// The losses that a complete stripe of `code` survives in the worst partition, once this layout is settled.
     #[must_use]
     pub fn survival_of(&self, code: Code) -> Survival {
-        self.survival(|at| self.new_piece_homes(at, Some(code), 0), code.k().into())
+        self.survival_in_partitions(|at| self.new_piece_homes(at, Some(code), 0), code.k().into())
     }
 
     /// The losses that at least one of `n` copies survives in the worst partition, once this layout is settled.
     #[must_use]
     pub fn survival_of_copies(&self, n: u8) -> Survival {
-        self.survival(|at| self.new_piece_homes(at, None, n), 1)
+        self.survival_in_partitions(|at| self.new_piece_homes(at, None, n), 1)
     }
 
     /// The losses after which `needed` of the homes of every partition are left.
-    fn survival(&self, homes_of: impl Fn(Partition) -> Vec<NodeId>, needed: usize) -> Survival {
-        let members = |partition: Partition| -> Vec<&Member> {
-            let homes = homes_of(partition);
-            homes.iter().filter_map(|home| self.member(*home)).collect()
-        };
-        let worst = |site| {
-            let spared = self.partitions().map(|at| sites_to_spare(&members(at), needed, site));
-            spared.min().unwrap_or(0)
-        };
-        Survival {
-            members: homes_of(Partition(0)).len().saturating_sub(needed),
-            hosts: worst(|member| &member.host),
-            zones: worst(|member| &member.zone),
-        }
+    fn survival_in_partitions(&self, homes_of: impl Fn(Partition) -> Vec<NodeId>, needed: usize) -> Survival {
+        let sets = Vec::from_iter(self.partitions().map(|at| (homes_of(at), needed)));
+        self.survival(&sets, &Losses::default()).unwrap_or_default()
     }
 
     /// Of 2+2, 3+2, 4+2 and 6+2, the code with the most usable capacity that survives the same losses as a bucket's
@@ -84,7 +41,7 @@ impl Layout {
     #[must_use]
     pub fn auto_code(&self, n: u8, w: u8) -> Option<Code> {
         let (serves, lasts) = (
-            self.survival(|at| self.new_homes(at, n).to_vec(), majority(self.homes_count(n))),
+            self.survival_in_partitions(|at| self.new_homes(at, n).to_vec(), majority(self.homes_count(n))),
             self.survival_of_copies(n),
         );
         let wanted = Survival {
