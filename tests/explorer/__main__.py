@@ -21,6 +21,7 @@ from typing import NamedTuple
 from damage import files
 from fixtures.cluster import reserved_ports
 from fixtures.programs import TARGET, last_build
+from scale.figures import Skipped
 
 from explorer.draw import story_of
 from explorer.oracle import Violation
@@ -68,7 +69,10 @@ def cpu_s():
 
 def play(stage, story, options):
     began, cpu_before, kind, text = time.monotonic(), cpu_s(), None, ""
-    run = Run(stage, story)
+    try:
+        run = Run(stage, story)
+    except Skipped as reason:
+        return Result(story, BROKEN, f"{BROKEN}: {reason}", Counter(), 0, 0)
     try:
         run.play()
     except Violation as violation:

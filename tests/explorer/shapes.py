@@ -5,6 +5,7 @@ A shape with further parts, such as a key service, subclasses `World`, and names
 
 from dataclasses import dataclass, field
 
+from explorer import sites
 from explorer.vault import VERBS, VaultWorld
 from explorer.world import World
 
@@ -38,4 +39,7 @@ SHAPES = {
     "three-nodes": Shape("abc", weight=10),
     "witness": Shape("abw", weight=4),
     "vault": Shape("abc", weight=1, verbs=VERBS, world=VaultWorld),
+    "sites": Shape("abc", weight=3, verbs=sites.VERBS | {"stop": 1, "lose": 2}, world=sites.SitesWorld),
+    "witness-sites": Shape("abw", weight=2, verbs=sites.VERBS | {"stop": 1, "lose": 2}, world=sites.SitesWorld),
+    "hosts": Shape("abc", 2, weight=2, verbs=sites.VERBS | {"move-disk": 8}, world=sites.SitesWorld),
 }

@@ -2,6 +2,7 @@
 
 import pytest
 from fixtures.cluster import reserved_ports
+from scale.figures import Skipped
 
 from explorer.run import Run, Stage
 from explorer.story import parse
@@ -52,6 +53,19 @@ STORIES = [
     pytest.param("witness 9390: grow d; lose a b w; zero-journal d", marks=SOAK),
     # The refill of the only home ended as if nothing were missing.
     pytest.param("three-nodes 10092: copies 1; wipe a", marks=SOAK),
+    # The status advised a restore for a rotten chunk that no object named, because its next repair was not due yet.
+    pytest.param("three-nodes 32067: zero-journal a b; stop c; lose a c; rot-piece b; flip-journal b", marks=SOAK),
+    # The witness promised the loss of a host beside a cut, and each server advised replacing the other.
+    pytest.param("witness-sites 1: cut", marks=SOAK),
+    pytest.param("sites 2: cut-one-way", marks=SOAK),
+    # The site that was cut off advised giving up the two others.
+    pytest.param("sites 3: isolate", marks=SOAK),
+    # The status said that all nodes were up while two processes evicted each other. The others then kept the clone's address.
+    pytest.param("sites 4: clone", marks=SOAK),
+    # The member stayed down at its first address.
+    pytest.param("sites 5: fall-back", marks=SOAK),
+    # The disk still counted for its former host.
+    pytest.param("hosts 6: move-disk", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.
     "one-node 3: zero-journal a; interrupt 1 30",
 ]
@@ -60,7 +74,10 @@ STORIES = [
 @pytest.mark.parametrize("line", STORIES)
 def test_the_operator_loses_nothing_unawares(binary, work, line):
     with reserved_ports() as port_base:
-        run = Run(Stage(binary, work, port_base), parse(line))
+        try:
+            run = Run(Stage(binary, work, port_base), parse(line))
+        except Skipped as reason:
+            pytest.skip(str(reason))
         try:
             run.play()
         finally:

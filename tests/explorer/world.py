@@ -61,9 +61,11 @@ class World:
         # Further steps of a story by their verbs, as `function(run, step)`, and of an operator by their kinds, as in `hands.py`.
         self.own_faults, self.own_hands = {}, {}
 
+    def new_machine(self, host):
+        return Machine(self.binary, self.work, host, self.port_base + PORTS_PER_MACHINE * len(self.machines))
+
     def add_machine(self, host, members):
-        port = self.port_base + PORTS_PER_MACHINE * len(self.machines)
-        self.machines[host] = Machine(self.binary, self.work, host, port)
+        self.machines[host] = self.new_machine(host)
         for member in members:
             self.paths[member] = self.work / member
             self.paths[member].mkdir()
