@@ -154,10 +154,10 @@ impl GossipSocket {
         self.shared.addresses.lock().set_members(others);
     }
 
-    /// Whether a fresh datagram of a member has arrived within this time.
+    /// Whether a member's datagrams have been arriving for some seconds, and still do.
     #[must_use]
-    pub fn has_heard(&self, node: NodeId, within: Duration) -> bool {
-        (self.shared.addresses.lock().last_received(node)).is_some_and(|at| at.elapsed() < within)
+    pub fn is_heard_steadily(&self, node: NodeId) -> bool {
+        self.shared.addresses.lock().is_heard_steadily(node, Instant::now())
     }
 
     /// The members that were seen to run twice within this time, each with the addresses of both processes.

@@ -14,6 +14,8 @@ use holdfast_core::types::ids::NodeId;
 
 /// The silence after which a member may have moved. It is several times the longest silence of a healthy member.
 const SILENT_AFTER: Duration = Duration::from_secs(30);
+/// A member is heard steadily once its datagrams have arrived for this long, without a pause of this length.
+const PAUSE: Duration = Duration::from_secs(10);
 /// How often the names of silent members are resolved.
 const LOOKUP_EVERY: Duration = Duration::from_secs(30);
 
@@ -27,6 +29,8 @@ struct Entry {
     listed: Option<SocketAddr>,
     learnt: Option<SocketAddr>,
     last_received: Option<Instant>,
+    /// Since when the same process has sent without a pause of [`PAUSE`].
+    heard_since: Option<Instant>,
     /// The stamps of the process that sent last, and of the one before it.
     processes: [Option<u64>; 2],
     /// When the former process last took over again, and the addresses of both. A process that has ended never does.
@@ -52,6 +56,7 @@ impl UdpAddresses {
             name,
             learnt: None,
             last_received: None,
+            heard_since: None,
             processes: [None; 2],
             twin: None,
             looked_up: None,
@@ -74,7 +79,7 @@ impl UdpAddresses {
                 Some(entry) if entry.name == known.name => *entry = known,
                 Some(entry) => {
                     (entry.learnt, entry.last_received) = (known.learnt, known.last_received);
-                    (entry.processes, entry.twin) = (known.processes, known.twin);
+                    (entry.heard_since, entry.processes, entry.twin) = (known.heard_since, known.processes, known.twin);
                 }
                 None => {}
             }
@@ -144,14 +149,21 @@ impl UdpAddresses {
         if let Some(other) = entry.learnt.filter(|_| former == Some(process)) {
             entry.twin = Some((now, [source.min(other), source.max(other)]));
         }
+        if last != Some(process) || entry.last_received.is_none_or(|at| at + PAUSE < now) {
+            entry.heard_since = Some(now);
+        }
         if last != Some(process) {
             entry.processes = [Some(process), last];
         }
         (entry.learnt, entry.last_received) = (Some(source), Some(now));
     }
 
-    pub(super) fn last_received(&self, node: NodeId) -> Option<Instant> {
-        self.entries.get(&node)?.last_received
+    pub(super) fn is_heard_steadily(&self, node: NodeId, now: Instant) -> bool {
+        let span = self
+            .entries
+            .get(&node)
+            .and_then(|entry| entry.heard_since.zip(entry.last_received));
+        span.is_some_and(|(since, last)| since + PAUSE <= last && now <= last + PAUSE)
     }
 
     /// The members that were seen to run twice, each with the time of the last evidence and both addresses.
@@ -206,6 +218,20 @@ mod tests {
         );
         assert!(addresses.target(NodeId(1), start + LOOKUP_EVERY).needs_lookup);
         assert_eq!(addresses.target(NodeId(9), start).address, None);
+    }
+
+    /// A member that started slowly sent datagrams before it accepted connections, and the status blamed a firewall.
+    #[test]
+    fn a_member_that_has_just_started_or_resumed_is_not_heard_steadily() {
+        let (node, start) = (NodeId(1), Instant::now());
+        let mut addresses = UdpAddresses::new([(node, address(1).to_string())].into_iter());
+        let datagrams = [(7, 0), (7, 6), (7, 12), (8, 13), (8, 19), (8, 25), (8, 40)];
+        let verdicts = datagrams.map(|(process, second)| {
+            let now = start + Duration::from_secs(second);
+            addresses.note_source(node, process, address(1), now);
+            addresses.is_heard_steadily(node, now)
+        });
+        assert_eq!(verdicts, [false, false, true, false, false, true, false]);
     }
 
     #[test]

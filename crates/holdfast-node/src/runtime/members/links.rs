@@ -52,8 +52,8 @@ impl RunningNode {
     #[must_use]
     pub fn links(&self) -> BTreeMap<NodeId, LinkState> {
         let gossiped = BTreeMap::from_iter(self.members().into_iter().map(|member| (member.node, member)));
-        let is_heard =
-            |node| (self.inner.gossip_socket.get()).is_some_and(|socket| socket.has_heard(node, STEADY_AFTER));
+        // A member that starts sends datagrams before the others have connected to it, so a few of them show no cut.
+        let is_heard = |node| (self.inner.gossip_socket.get()).is_some_and(|socket| socket.is_heard_steadily(node));
         let links = self.peers().into_iter().filter_map(|peer| {
             let member = gossiped.get(&peer.id)?;
             let gossiped_for = Duration::from_millis(unix_ms().saturating_sub(member.since_ms));
