@@ -213,12 +213,14 @@ impl Proposed {
         let has_receipts = self.proposal.receipts.iter().all(|receipt| {
             later.receipts.iter().any(|own| own.request == receipt.request)
                 || is_stored(&|home| {
-                    step.disks.disk(home).has_synced(
-                        Space::Receipts,
-                        &receipt_key(key, receipt.request),
-                        self.at_us,
-                        |_| true,
-                    )
+                    let disk = step.disks.disk(home);
+                    // A forced layout may have removed the homes that stored the receipt, and their past is discarded.
+                    if self.layout.era() != step.node.layout().era() && disk.history.begun_us().is_none() {
+                        return None;
+                    }
+                    disk.has_synced(Space::Receipts, &receipt_key(key, receipt.request), self.at_us, |_| {
+                        true
+                    })
                 })
         });
         if includes(&later.copy.record, &self.proposal.copy.record) && has_versions && has_receipts {
