@@ -313,8 +313,6 @@ listed_enum! {
         ZonesReplaced,
         /// The loss of a half was put off, because a vote on the layout was under way (rule T5).
         HalvesSparedByVote,
-        /// A loss was put off, because it would take the last copy of a record whose hint was lost (rule T1).
-        LossesSparedByLostHint,
         /// Requests that had to succeed without the destroyed disks.
         RequestsAfterLoss,
         ReadsOfHalves,

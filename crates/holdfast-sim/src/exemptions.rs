@@ -29,8 +29,6 @@ pub enum Exemption {
     NoSoundStandIn,
     /// `ReadsCurrent`, exception 3: a member that may have had the third copy has lost data.
     ThirdCopyLost,
-    /// `BudgetHolds`: a record's hint was lost with its stand-in, and its homes have not had the time to compare (rule T1).
-    HintLostWithStandIn,
     /// `BudgetHolds`: a deleted bucket, whose W no longer counts, has left only tombstones and garbage (rules T1, B5).
     OnlyGarbageOfDeletedBucket,
     /// `ReadsCurrent`: the disks of a single machine serve without an observer (rule Q6).

@@ -287,8 +287,8 @@ fn print_coverage(arguments: &Arguments, total: &SoakReport, forced: Forced) -> 
     let demands_all = arguments.flag("--every-pair");
     let demands_usual = total.seeds >= COVERAGE_SEEDS_MIN && forced == Forced::default();
     let mut unmet = Situation::ALL.to_vec();
-    // These situations count faults that were skipped, so no check depends on them.
-    unmet.retain(|what| !matches!(what, Situation::HalvesSparedByVote | Situation::LossesSparedByLostHint));
+    // This situation counts faults that were skipped, so no check depends on it.
+    unmet.retain(|what| *what != Situation::HalvesSparedByVote);
     unmet.retain(|what| {
         total.coverage.count(*what) == 0 && (demands_all || demands_usual && !Situation::RARE.contains(what))
     });

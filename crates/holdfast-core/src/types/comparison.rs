@@ -17,7 +17,7 @@ pub enum ComparisonReason {
     OwnRefill,
     /// The member refills its pieces, and needs this node's report of a complete comparison (rule E8).
     MemberRefill,
-    /// A third member refills, and its lost disk may have held a chunk that the member lacks (rules E8, W3).
+    /// A third member refills, and its lost disk may have held a record or chunk that the member lacks (rules E8, W3).
     ThirdRefill,
     /// This node has a damaged table, and the member must have its rows before they are set aside (rule R3).
     DamagedTable,
@@ -60,7 +60,7 @@ pub enum ComparisonObstacle {
     Deliveries(NodeId),
     /// The writes that may have relied on a lost disk must expire (rule G2).
     OldWrites,
-    /// This node must compare its chunks with this other member (rules E8, W3).
+    /// This node must compare its records or chunks with this other member (rules E8, W3).
     Partner(NodeId),
     /// This node must end its handover (rule L5).
     Handover,

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use holdfast_core::layout::LayoutStamp;
-use holdfast_core::types::context::Context;
 use holdfast_core::types::erasure::{Piece, PieceBody, PieceChecksums, PieceId, PieceRange};
 use holdfast_core::types::garbage::OWED_PREFIX;
 use holdfast_core::types::ids::{ChunkId, NodeId, PartId, Partition};
@@ -15,7 +14,6 @@ use holdfast_core::types::storage::{
 };
 use holdfast_core::wire::format::garbage::decode_garbage;
 use holdfast_core::wire::format::hint::{decode_owed, row_in_hint};
-use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::format::rows::{decode_manifest, decode_part};
 use holdfast_store::MemoryStore;
 
@@ -122,16 +120,6 @@ impl RecordingDisk {
     #[must_use]
     pub fn has_had_chunk(&self, chunk: (Partition, ChunkId)) -> bool {
         self.removed.contains(&chunk) || self.chunk_header(chunk).is_some()
-    }
-
-    /// The context of a record or a hint, if the disk has it and can read it.
-    pub(crate) fn context_of(&self, space: Space, key: &[u8]) -> Option<Context> {
-        let value = self.store.get(space, key).ok()??;
-        let row = match space {
-            Space::Hints => row_in_hint(&value).ok()?,
-            _ => &value,
-        };
-        decode_row(row).ok().map(|(_, record)| record.context().clone())
     }
 
     /// Whether the node took a chunk as a stand-in.

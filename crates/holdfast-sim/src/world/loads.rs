@@ -128,7 +128,8 @@ impl World {
             self.check_loaded(monitor, member, kind, has_index_failed, excuse);
         }
         // Once a request has sent its write, its further loads are for replies, which may demand a second fan-out (rule D4).
-        let sends_write = |effect: &Effect| matches!(effect, Effect::Send(_, Envelope { header, message: Message::Write(_) }) if cause.request() == Some(header.request));
+        let is_of_cause = |request| matches!(cause, Cause::Granted(_)) || cause.request() == Some(request);
+        let sends_write = |effect: &Effect| matches!(effect, Effect::Send(_, Envelope { header, message: Message::Write(_) }) if is_of_cause(header.request));
         let has_begun = is_loaded && effects.iter().any(sends_write);
         let mut for_replies = Vec::new();
         effects.retain(|effect| match effect {

@@ -6,7 +6,6 @@
 use holdfast_core::layout::{LayoutStamp, MemberRole};
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{NodeId, Partition, RequestId, VersionId};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::place::Place;
@@ -19,7 +18,6 @@ use holdfast_core::wire::request::{PutValue, Request};
 use holdfast_store::MemoryStore;
 
 use super::findings::damaged_items;
-use super::lifecycle::COMPARE_EVERY_SHORT_MS;
 use super::{Process, World};
 use crate::coverage::Situation;
 use crate::machine_set::MachineSet;
@@ -120,10 +118,6 @@ impl World {
         if !forged.all(|chunk| self.survives_without(disks, chunk)) {
             return false;
         }
-        if self.takes_rest_of_lost_hint(disks) {
-            monitor.coverage.note(Situation::LossesSparedByLostHint);
-            return false;
-        }
         let voters = Vec::from_iter(self.layout.voters().filter_map(|voter| self.number_of(voter)));
         let lost_count = voters.iter().filter(|voter| disks.has(**voter)).count();
         let leaves_half = budget.disks > budget.writable_disks && 2 * lost_count == voters.len();
@@ -215,22 +209,6 @@ impl World {
         let accepted = vote.and_then(|(based_on, vote)| vote.accepted.filter(|_| based_on == stamp));
         of.proposed_removal == Some((stamp, of.incarnation))
             || accepted.is_some_and(|(_, next)| matches!(next.role(removed), None | Some(MemberRole::Gone)))
-    }
-
-    /// Whether only these disks hold a record whose hint was lost with its stand-in. The budget does not cover that record
-    /// until its homes have compared (rule T1), for which they have one lap after the faults.
-    pub(crate) fn takes_rest_of_lost_hint(&self, disks: MachineSet) -> bool {
-        let holders = |(row, lost): &(Vec<u8>, Context), space: Space| {
-            let context_on = |member: usize| self.members[member].disk.context_of(space, row);
-            let holds = |member: &usize| context_on(*member).is_some_and(|context| context.includes(lost));
-            MachineSet::from_iter(self.unremoved().iter().filter(holds))
-        };
-        let lap_us = self.members.len() as u64 * COMPARE_EVERY_SHORT_MS * 1_000;
-        let is_overdue = self.healed_us.is_some_and(|healed_us| healed_us + lap_us < self.now_us);
-        let mut rests = (self.lost_hints.iter())
-            .filter(|row| !is_overdue && holders(row, Space::Rows).iter().count() < 2)
-            .map(|row| holders(row, Space::Rows).union(holders(row, Space::Hints)));
-        rests.any(|rest| rest != MachineSet::default() && disks.includes(rest))
     }
 
     fn destroy(&mut self, monitor: &mut Monitor, disks: MachineSet, restarts_others: bool) {

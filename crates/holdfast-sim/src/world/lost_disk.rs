@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::types::ids::{ActorId, NodeId, Tick};
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
 use holdfast_core::types::old_copy::KeptData;
-use holdfast_core::types::storage::Space;
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::MemoryPiece;
 
@@ -108,9 +107,6 @@ impl World {
         let pieces = store.pieces().map(|piece| piece.id());
         let revived = pieces.filter(|id| of.disk.stored((id.partition, id.chunk)).is_none());
         monitor.chunks.revived_parts.extend(revived.map(|id| id.chunk.part));
-        let with_context = |row: &[u8]| Some((row.to_vec(), of.disk.context_of(Space::Hints, row)?));
-        let hints = of.disk.store.rows(Space::Hints);
-        self.lost_hints.extend(hints.filter_map(|(row, _)| with_context(row)));
         of.disk.replace_store(store);
         of.is_disk_lost = true;
         of.disk.compared_since_loss = copies.is_none().then(BTreeSet::new);

@@ -51,7 +51,6 @@ use event::{Event, addressee};
 use holdfast_core::gateway::GatewayInput;
 use holdfast_core::layout::{Layout, LayoutStamp};
 use holdfast_core::node::Input;
-use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{ChunkId, ClusterId, NodeId, Partition};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::ClientToken;
@@ -202,8 +201,6 @@ pub struct World {
     pub(crate) old_copy: Option<lost_disk::DiskBackup>,
     /// Damage that strikes right after the victim's next sync.
     pub(crate) aimed_damage: Option<Box<damaged_files::PlannedDamage>>,
-    /// The rows for which a disk held a hint when it was lost, each with the context of that hint.
-    pub(crate) lost_hints: Vec<(Vec<u8>, Context)>,
     /// Two disks that have died together, until the operator has replaced them.
     pub(crate) dead_disks: Option<[NodeId; 2]>,
     pub(crate) loss: Option<losses::Loss>,
@@ -269,7 +266,6 @@ impl World {
             faults_left: plan.fault_count,
             old_copy: None,
             aimed_damage: None,
-            lost_hints: Vec::new(),
             dead_disks: None,
             loss: None,
             recovery: None,

@@ -5,6 +5,7 @@
 //! and [`proofs`] draws the conclusions. A proof changes the state that was the reason, and only that ends the retries.
 
 // Layer: what is wanted, and what a refill waits for.
+mod record_partners;
 mod refill_deliveries;
 mod schedule;
 
@@ -29,6 +30,7 @@ use crate::types::ids::NodeId;
 use crate::types::time::Now;
 use compare::CompareOp;
 use proofs::CatchUp;
+use record_partners::awaited_record_partners;
 use refill_deliveries::RefillDeliveries;
 use rotation::Rotation;
 use schedule::Schedule;
@@ -90,6 +92,17 @@ impl Comparisons {
 }
 
 impl AntiEntropyStep<'_> {
+    /// A member that may still lack a record of which a removed member held a copy as a stand-in (rule T1). A new layout
+    /// makes all members catch up, so the comparisons that count have begun after the removal.
+    pub(crate) fn partner_awaited_after_removal(&self) -> Option<NodeId> {
+        let (layout, state) = (self.layout(), &self.anti_entropy.comparisons);
+        if !layout.lacks_copies_of_removed() || layout.is_joint() {
+            return None;
+        }
+        let has_compared = |member| state.catch_up_with(member).has_exchanged_records;
+        awaited_record_partners(self.replica(), None, has_compared).pop_first()
+    }
+
     /// Updates the schedule, and begins the comparisons that are due. No comparison begins anywhere else.
     pub(crate) fn begin_due_comparisons(&mut self) {
         let (now, state) = (self.now(), &mut self.anti_entropy.comparisons);

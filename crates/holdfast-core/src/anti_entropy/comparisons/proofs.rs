@@ -9,6 +9,7 @@
 //! | B8 | the member does not know a bucket either | all ranges, and equal registries |
 //! | E8 | the member has every chunk that this node can send | all ranges, and nothing undelivered meanwhile |
 //! | E8 | this node has the records that hints brought to the member | equal records after the last report, or damage |
+//! | T1 | the member has the records for which a lost member stood in | equal records after the loss, or damage |
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -70,6 +71,8 @@ pub(super) struct CatchUp {
     /// A comparison of records has reached its end, although it may have left differences.
     pub(super) has_compared_records: bool,
     pub(super) has_equal_records: bool,
+    /// The records are equal, as far as damage and full disks allow.
+    pub(super) has_exchanged_records: bool,
     /// The member has this node's chunks, or a handover is responsible for them.
     pub(super) has_sent_chunks: bool,
     /// When the last complete comparison of chunks began, in monotonic microseconds.
@@ -97,7 +100,7 @@ impl AntiEntropyStep<'_> {
                 self.prove_siblings_seen(&outcome);
                 self.prove_buckets_unknown(&outcome);
                 (self.anti_entropy.lasting).rows_compared(outcome.member, outcome.begun_us);
-                self.prove_hinted_records_copied(&outcome);
+                self.prove_hinted_records_copied(&outcome, &served);
                 self.prove_rows_refilled(outcome);
             }
             ComparedData::Chunks => {
@@ -141,18 +144,24 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// Counts the comparison for the end of this node's refill, if it began after the last report (rule E8). Damage may keep
-    /// records unequal for ever, and its member counts against the budget itself, so an attempt at all ranges then suffices.
-    fn prove_hinted_records_copied(&mut self, outcome: &Outcome) {
+    /// Counts the comparison for the end of this node's refill, if it began after the last report (rule E8), and for the
+    /// replacement of a lost stand-in (rule T1). Damage may keep records unequal for ever, and its member counts against
+    /// the budget itself, so an attempt at all ranges then suffices.
+    fn prove_hinted_records_copied(&mut self, outcome: &Outcome, served: &[ComparisonReason]) {
         let facts = self.membership().gossip.facts_of(outcome.member);
         let has_damage = self.anti_entropy.is_damaged() || facts.is_some_and(|facts| facts.pieces.is_damaged);
         // This node has all the member's records if the only failures are those of other homes that lack room.
         let are_others_full = outcome.coverage == Coverage::Complete
             && outcome.worst_repair == Some(KeyRepairOutcome::NoRoom)
             && !self.disk().is_full();
+        if !(outcome.has_equal_records() || are_others_full || has_damage) {
+            return;
+        }
+        let state = &mut self.anti_entropy.comparisons;
+        state.catch_up_mut(outcome.member).has_exchanged_records |= served.contains(&ComparisonReason::CatchUp);
+        state.deliveries.records_compared(outcome.member, outcome.begun_us);
         let work = self.chunks_mut().pieces_mut();
-        let is_after_reports = work.refilled_by.is_some() && outcome.begun_us >= work.last_report_us;
-        if is_after_reports && (outcome.has_equal_records() || are_others_full || has_damage) {
+        if work.refilled_by.is_some() && outcome.begun_us >= work.last_report_us {
             work.records_from.insert(outcome.member);
         }
     }

@@ -24,6 +24,7 @@ impl AntiEntropyStep<'_> {
         let reasons = [
             (Records, CatchUp, !catch_up.has_equal_records),
             (Records, OwnRefill, lacks_rows),
+            (Records, ThirdRefill, deliveries.awaits_record_partner(now, member)),
             (Records, IncompleteRegistry, self.buckets().may_lack_rows()),
             (Records, DamagedTable, state.lasting.awaits_comparison(member)),
             (Records, DamagedRange, self.has_repairable_range()),
@@ -31,7 +32,7 @@ impl AntiEntropyStep<'_> {
             (Chunks, CatchUp, !catch_up.has_sent_chunks),
             // The report of a comparison is not acknowledged, so it is repeated until the refill has ended.
             (Chunks, MemberRefill, is_refilling(self.replica(), member)),
-            (Chunks, ThirdRefill, deliveries.awaits_partner(now, member)),
+            (Chunks, ThirdRefill, deliveries.awaits_chunk_partner(now, member)),
             (Chunks, UnreadableChunks, state.damage.withholds_chunks_from(member)),
             (Chunks, RepairOnDemand, state.repair.awaits(member, Chunks)),
         ];

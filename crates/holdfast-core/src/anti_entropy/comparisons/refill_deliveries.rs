@@ -4,8 +4,8 @@
 //! counts because it may reach this node after a comparison. But a write that came after the loss has lost nothing. So
 //! once a member was seen without hints well after the loss, its later hints hold up nothing.
 //!
-//! The lost disk may also have stood in for a chunk's home. No member knows of that copy, and a comparison with the
-//! refilling member does not cover it. So the other homes must compare with each other before the refill ends.
+//! The lost disk may also have stood in for a home of a chunk or a record. No member knows of that copy, and a comparison
+//! with the refilling member does not cover it. So the other homes must compare with each other before the refill ends.
 //!
 //! **Invariant**: all that is known here is about one process run of the refilling member, in one layout. A further
 //! loss needs a restart, so that knowledge outlasts a dropped link. It counts again once that same run has answered
@@ -17,6 +17,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use crate::anti_entropy::comparisons::record_partners::awaited_record_partners;
 use crate::layout::{DEFAULT_COPIES, LayoutStamp, MemberRole};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
@@ -43,6 +44,13 @@ struct Delivered {
     own_strays: bool,
     /// The [`chunk_partners`] with which this node has not compared its chunks since the loss.
     uncompared: BTreeSet<NodeId>,
+    /// From when comparisons of records count, in monotonic microseconds. A hint may bring a record to this node alone,
+    /// so they must begin after the last delivery.
+    records_from_us: u64,
+    /// The members with which this node has compared its records since then.
+    records_compared: BTreeSet<NodeId>,
+    /// The members with which it must still compare them.
+    record_partners: BTreeSet<NodeId>,
 }
 
 #[derive(Default)]
@@ -97,6 +105,9 @@ impl Delivered {
             hints_of: BTreeSet::new(),
             own_strays: false,
             uncompared: chunk_partners(step, refilling),
+            records_from_us: writes_end_us,
+            records_compared: BTreeSet::new(),
+            record_partners: BTreeSet::new(),
         }
     }
 
@@ -106,6 +117,15 @@ impl Delivered {
         let with_hints = holders.difference(&self.hints_of).min_by_key(|node| step.is_up(**node));
         let with_strays = (strays.count > strays.unawaited && !self.own_strays).then(|| step.me());
         with_hints.copied().or(with_strays)
+    }
+
+    fn update_record_partners(&mut self, step: &ReplicaStep<'_>, refilling: NodeId) {
+        if self.blocker(step).is_some() {
+            self.records_from_us = self.records_from_us.max(step.now().mono_us);
+            self.records_compared.clear();
+        }
+        let has_compared = |member| self.records_compared.contains(&member);
+        self.record_partners = awaited_record_partners(step, Some(refilling), has_compared);
     }
 
     fn sample(&mut self, step: &ReplicaStep<'_>) {
@@ -135,6 +155,7 @@ impl RefillDeliveries {
                 if step.now().mono_us >= delivered.believed_from_us {
                     delivered.sample(step);
                 }
+                delivered.update_record_partners(step, member.id);
             }
         }
     }
@@ -148,17 +169,31 @@ impl RefillDeliveries {
             return Some(ComparisonObstacle::Gossip);
         };
         let awaits_handover = step.layouts().may_hold_unmoved_pieces() || step.layouts().is_handing_over_chunks();
+        let partner = delivered.record_partners.first().or(delivered.uncompared.first());
         let obstacles = [
             delivered.blocker(step).map(ComparisonObstacle::Deliveries),
             (step.now().mono_us < delivered.writes_end_us).then_some(ComparisonObstacle::OldWrites),
-            delivered.uncompared.first().copied().map(ComparisonObstacle::Partner),
+            partner.copied().map(ComparisonObstacle::Partner),
             awaits_handover.then_some(ComparisonObstacle::Handover),
         ];
         obstacles.into_iter().flatten().next()
     }
 
-    /// Whether some refill waits for a comparison with this partner, and one that begins now would count.
-    pub(super) fn awaits_partner(&self, now: Now, partner: NodeId) -> bool {
+    /// Whether some refill waits for a comparison of records with this partner, and one that begins now would count.
+    pub(super) fn awaits_record_partner(&self, now: Now, partner: NodeId) -> bool {
+        (self.0.values())
+            .any(|refill| refill.record_partners.contains(&partner) && now.mono_us > refill.records_from_us)
+    }
+
+    /// Records a comparison that has made the records equal.
+    pub(super) fn records_compared(&mut self, partner: NodeId, begun_us: u64) {
+        for refill in self.0.values_mut().filter(|refill| begun_us > refill.records_from_us) {
+            refill.records_compared.insert(partner);
+        }
+    }
+
+    /// Whether some refill waits for a comparison of chunks with this partner, and one that begins now would count.
+    pub(super) fn awaits_chunk_partner(&self, now: Now, partner: NodeId) -> bool {
         (self.0.values()).any(|refill| refill.uncompared.contains(&partner) && now.mono_us >= refill.writes_end_us)
     }
 

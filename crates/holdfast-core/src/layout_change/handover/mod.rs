@@ -20,7 +20,7 @@ use crate::bodies::handover::ChunkWalk;
 use crate::bodies::piece_handover::PieceHandover;
 use crate::layout_change::handover::page::place_of;
 use crate::layout_change::handover::remains::{digest_of_remains, remains_of};
-use crate::layout_change::{LayoutLayer, LayoutStep};
+use crate::layout_change::{CHECK_MS, LayoutLayer, LayoutStep};
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
 use crate::replica::rows::held::Held;
@@ -202,6 +202,11 @@ impl HandoverOp {
     fn next_space(&mut self, step: &mut LayoutStep<'_>) -> Progress {
         let (walk, now_us) = (&mut self.walk, step.now().mono_us);
         let next = WALK.get(walk.at + 1).map_or(HandoverStage::Done, |(stage, _)| *stage);
+        let is_done = walk.left == 0 && next == HandoverStage::Done;
+        if is_done && let Some(partner) = step.anti_entropy_mut().partner_awaited_after_removal() {
+            (step.work.stats.bytes_left, step.work.stats.waits_for) = (0, Some(partner));
+            return Progress::Until(step.now().after_ms(CHECK_MS));
+        }
         if walk.left == 0 && (next <= HandoverStage::Rows || walk.restarts == step.layouts().handover_restarts()) {
             step.layouts_mut().set_handover(next);
         }

@@ -281,10 +281,7 @@ impl World {
         stored: &Stored,
         holders: &Holders,
     ) {
-        let mut fatal = losses.iter().filter(|lost| !holders.survive(**lost));
-        let is_excused = |lost: MachineSet| matches!(stored, Stored::Write(..)) && self.takes_rest_of_lost_hint(lost);
-        let unexcused = fatal.clone().find(|lost| !is_excused(**lost));
-        let found = unexcused.or_else(|| fatal.next()).map(|lost| {
+        let found = losses.iter().find(|lost| !holders.survive(**lost)).map(|lost| {
             let budget = self.node_of(reader).map(Node::budget);
             format!("{stored} lies on {holders:?}, and would be lost with {lost:?}, but n{reader} says {budget:?}")
         });
@@ -293,10 +290,8 @@ impl World {
             let known = self.node_of(reader).zip(disks.bucket_of(stored));
             known.is_some_and(|(node, id)| node.registry().is_deleted(id) && !holdings.has_objects_in(id, &disks))
         };
-        let excuse = match unexcused {
-            None => Some(Exemption::HintLostWithStandIn),
-            Some(_) => is_garbage_of_deleted_bucket().then_some(Exemption::OnlyGarbageOfDeletedBucket),
-        };
+        let excuse =
+            (found.is_some() && is_garbage_of_deleted_bucket()).then_some(Exemption::OnlyGarbageOfDeletedBucket);
         monitor.report_unless(self.now_us, Promise::BudgetHolds, found, excuse);
     }
 

@@ -9,13 +9,14 @@ use holdfast_core::types::storage::ReadError;
 use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
+use holdfast_core::wire::request::Request;
 
 use super::one_chunk::{
     PARTITION, body, chunk, coded, comparing_with, configure, convert, copied, destroy, edit, erase, happens,
     is_at_rest, is_make, on_hosts, piece_request, survives, wait_for_layout, write, write_as, write_copies,
 };
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
-use crate::one_key::register_bucket;
+use crate::one_key::{acknowledged, register_bucket, settled_roles, sloppy_value, stored};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, member, must_hold, node_at, settings};
 
@@ -551,4 +552,58 @@ fn giving_up_promises_no_further_loss() {
         .expect("valid");
     let budget = layout.budget(&CodeFacts::default(), &Losses::default());
     assert_eq!([budget.disks, budget.hosts, budget.durable_disks], [0, 0, 1]);
+}
+
+fn four_settled_nodes() -> (SmallCluster, [usize; 4]) {
+    let mut cluster = SmallCluster::new(4);
+    let roles = settled_roles(&mut cluster);
+    (cluster, roles.try_into().expect("four members"))
+}
+
+/// Leaves an acknowledged record on home A and stand-in D alone. No connection drops, so no member has a reason to catch up.
+fn write_beside_two_slow_homes(cluster: &mut SmallCluster, [a, b, c, _]: [usize; 4]) {
+    cluster.delay(move |_, to, message| [b, c].contains(&to) && matches!(message, Message::Write(_)));
+    cluster.begin(1, a, Request::Put(sloppy_value("new", 2)));
+    cluster.pass_ms(MINUTE_MS);
+    acknowledged(cluster.answer());
+    assert_eq!(record_holders(cluster), 1);
+}
+
+fn record_holders(cluster: &SmallCluster) -> usize {
+    (0..cluster.nodes.len())
+        .filter_map(|at| stored(cluster, at, "k"))
+        .count()
+}
+
+/// The record must be on two disks by the time that the budget promises one again.
+fn is_record_copied_before_budget_returns(cluster: &mut SmallCluster, at: usize) -> bool {
+    let promises = |count| move |cluster: &SmallCluster| cluster.nodes[at].0.budget().durable_disks == count;
+    assert!(happens(cluster, MINUTE_MS, promises(0)));
+    assert!(happens(cluster, 10 * MINUTE_MS, promises(1)));
+    record_holders(cluster) >= 2
+}
+
+/// A stand-in lost its disk with a hint. Its refill ended before the homes had compared, with the record on one disk.
+#[test]
+fn a_refill_waits_for_the_records_of_a_lost_stand_in() {
+    must_hold(four_settled_nodes(), |cluster, roles @ [a, .., d]| {
+        write_beside_two_slow_homes(cluster, roles);
+        cluster.delay(|_, _, _| false);
+        cluster.wipe(d, true);
+        is_record_copied_before_budget_returns(cluster, a)
+    });
+}
+
+/// A stand-in with a hint was removed. The handover ended before the homes had compared, with the record on one disk.
+#[test]
+fn a_removal_waits_for_the_records_of_a_lost_stand_in() {
+    must_hold(four_settled_nodes(), |cluster, roles @ [a, .., d]| {
+        write_beside_two_slow_homes(cluster, roles);
+        cluster.isolate(d);
+        cluster.delay(|_, _, message| matches!(message, Message::Compare { .. }));
+        edit(cluster, a, Remove(node_at(d)));
+        cluster.pass_ms(MINUTE_MS);
+        cluster.delay(|_, _, _| false);
+        cluster.nodes[a].0.budget().durable_disks == 0 && is_record_copied_before_budget_returns(cluster, a)
+    });
 }
