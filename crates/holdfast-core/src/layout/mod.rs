@@ -390,6 +390,12 @@ impl Layout {
         self.moving.is_some_and(|moving| moving.removed > 0)
     }
 
+    /// Whether a further member has left without its data, so that all others must hand over again (rule T1).
+    pub(crate) fn counts_more_removed_than(&self, before: &Self) -> bool {
+        let removed = |layout: &Self| layout.moving.map_or(0, |moving| moving.removed);
+        removed(self) > removed(before)
+    }
+
     /// The members that may hold the only copy of a chunk.
     pub fn chunk_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
         let leaving = self.roles.iter().filter(|(_, role)| **role == MemberRole::Leaving);

@@ -240,6 +240,7 @@ impl NodeDispatch<'_> {
                 self.step.anti_entropy_mut().retry_without_former_member();
             }
         }
+        self.step.anti_entropy_mut().forget_exchanged_records();
         for member in layout.members() {
             if member.id != self.step.me() && self.step.is_up(member.id) {
                 AnnounceOp::spawn(self.step.replica_mut(), member.id);

@@ -240,7 +240,7 @@ impl Layouts<'_> {
         let stage = if !self.layout().keeps_homes_of(before) {
             self.state.have_homes_changed = true;
             HandoverStage::Hints
-        } else if self.layout().keeps_codes_of(before) {
+        } else if self.layout().keeps_codes_of(before) && !self.layout().counts_more_removed_than(before) {
             self.state.handover
         } else {
             self.state.handover.min(HandoverStage::Chunks)

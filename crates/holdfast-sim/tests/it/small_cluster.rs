@@ -19,7 +19,7 @@ use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::{ClientToken, Effect, Notice};
 use holdfast_core::wire::format::message::encode;
-use holdfast_core::wire::message::{Envelope, Message};
+use holdfast_core::wire::message::{ComparisonSubject, Envelope, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::pull_message::PullReply;
 use holdfast_core::wire::request::{Answer, ClientRequest, Put, PutValue, Request};
@@ -456,6 +456,12 @@ impl SmallCluster {
     /// Loses the messages that are held back, and stops holding.
     pub(crate) fn drop_held(&mut self, from: usize, to: usize) {
         self.held.remove(&(from, to));
+    }
+
+    /// Only a handover can then restore a chunk's copies.
+    pub(crate) fn lose_comparisons_of_chunks(&mut self) {
+        self.loses =
+            |_, _, message| matches!(message, Message::Compare { what, .. } if *what == ComparisonSubject::Chunks);
     }
 
     /// Delays these messages from now on, instead of those that were chosen before. Neither side knows.

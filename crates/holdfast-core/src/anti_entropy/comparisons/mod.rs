@@ -92,8 +92,7 @@ impl Comparisons {
 }
 
 impl AntiEntropyStep<'_> {
-    /// A member that may still lack a record of which a removed member held a copy as a stand-in (rule T1). A new layout
-    /// makes all members catch up, so the comparisons that count have begun after the removal.
+    /// A member that may still lack a record of which a removed member held a copy as a stand-in (rule T1).
     pub(crate) fn partner_awaited_after_removal(&self) -> Option<NodeId> {
         let (layout, state) = (self.layout(), &self.anti_entropy.comparisons);
         if !layout.lacks_copies_of_removed() || layout.is_joint() {
@@ -101,6 +100,14 @@ impl AntiEntropyStep<'_> {
         }
         let has_compared = |member| state.catch_up_with(member).has_exchanged_records;
         awaited_record_partners(self.replica(), None, has_compared).pop_first()
+    }
+
+    /// Discards the exchanges of records with all members, also those that are down, because a new layout may have
+    /// removed a stand-in that has taken writes since.
+    pub(crate) fn forget_exchanged_records(&mut self) {
+        for catch_up in self.anti_entropy.comparisons.catch_up.values_mut() {
+            catch_up.has_exchanged_records = false;
+        }
     }
 
     /// Updates the schedule, and begins the comparisons that are due. No comparison begins anywhere else.

@@ -150,18 +150,18 @@ impl AntiEntropyStep<'_> {
     fn prove_hinted_records_copied(&mut self, outcome: &Outcome, served: &[ComparisonReason]) {
         let facts = self.membership().gossip.facts_of(outcome.member);
         let has_damage = self.anti_entropy.is_damaged() || facts.is_some_and(|facts| facts.pieces.is_damaged);
-        // This node has all the member's records if the only failures are those of other homes that lack room.
-        let are_others_full = outcome.coverage == Coverage::Complete
-            && outcome.worst_repair == Some(KeyRepairOutcome::NoRoom)
-            && !self.disk().is_full();
-        if !(outcome.has_equal_records() || are_others_full || has_damage) {
+        let lacks_room =
+            outcome.coverage == Coverage::Complete && outcome.worst_repair == Some(KeyRepairOutcome::NoRoom);
+        if !(outcome.has_equal_records() || lacks_room || has_damage) {
             return;
         }
+        // This node has all the member's records if only other homes lack room.
+        let may_lack_records = lacks_room && self.disk().is_full() && !has_damage;
         let state = &mut self.anti_entropy.comparisons;
         state.catch_up_mut(outcome.member).has_exchanged_records |= served.contains(&ComparisonReason::CatchUp);
         state.deliveries.records_compared(outcome.member, outcome.begun_us);
         let work = self.chunks_mut().pieces_mut();
-        if work.refilled_by.is_some() && outcome.begun_us >= work.last_report_us {
+        if work.refilled_by.is_some() && outcome.begun_us >= work.last_report_us && !may_lack_records {
             work.records_from.insert(outcome.member);
         }
     }

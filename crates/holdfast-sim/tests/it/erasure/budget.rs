@@ -223,7 +223,7 @@ fn the_handover_does_not_end_with_a_single_copy() {
     must_hold(copied::<4>(None), |cluster, [a, b, c, d]| {
         write(cluster, a);
         erase(cluster, c);
-        cluster.loses_comparisons = true;
+        cluster.lose_comparisons_of_chunks();
         destroy(cluster, b);
         edit(cluster, a, Remove(node_at(b)));
         wait_for_layout(cluster, a, |layout| !layout.is_joint());

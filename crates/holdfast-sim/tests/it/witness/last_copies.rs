@@ -167,7 +167,8 @@ fn the_budget_returns_after_a_new_witness_only_when_both_servers_have_every_chun
     assert!(lie_on(&cluster, &machines, OBJECTS, &[FIRST, WITNESS]));
 
     cluster.isolate(WITNESS);
-    (machines[WITNESS], cluster.loses_comparisons) = (vec![spare], true);
+    machines[WITNESS] = vec![spare];
+    cluster.lose_comparisons_of_chunks();
     mend(&mut cluster, &links_of(&machines, SECOND));
     cluster.pass_ms(30_000);
     assert!(lie_on(&cluster, &machines, OBJECTS, &[FIRST]));
