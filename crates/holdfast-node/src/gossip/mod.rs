@@ -160,6 +160,13 @@ impl GossipSocket {
         self.shared.addresses.lock().is_heard_steadily(node, Instant::now())
     }
 
+    /// Whether a datagram of a member has arrived within this time.
+    #[must_use]
+    pub fn was_heard_within(&self, node: NodeId, time: Duration) -> bool {
+        let last = self.shared.addresses.lock().last_received(node);
+        last.is_some_and(|at| at.elapsed() < time)
+    }
+
     /// The members that were seen to run twice within this time, each with the addresses of both processes.
     #[must_use]
     pub fn twins(&self, within: Duration) -> BTreeMap<NodeId, [SocketAddr; 2]> {

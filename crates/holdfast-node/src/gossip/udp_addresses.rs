@@ -166,6 +166,10 @@ impl UdpAddresses {
         span.is_some_and(|(since, last)| since + PAUSE <= last && now <= last + PAUSE)
     }
 
+    pub(super) fn last_received(&self, node: NodeId) -> Option<Instant> {
+        self.entries.get(&node)?.last_received
+    }
+
     /// The members that were seen to run twice, each with the time of the last evidence and both addresses.
     pub(super) fn twins(&self) -> impl Iterator<Item = (NodeId, (Instant, [SocketAddr; 2]))> {
         (self.entries.iter()).filter_map(|(node, entry)| Some((*node, entry.twin?)))

@@ -134,16 +134,21 @@ impl ClusterHealth<'_> {
     }
 
     fn judge_links(&self) -> Links {
-        use LinkState::{JustDown, JustUp, OnlyInbound, OnlyOutbound, WithoutGossip};
+        use LinkState::{JustDown, JustUp, OnlyInbound, OnlyOutbound, Silent, WithoutGossip};
         let (me, states) = (self.view.node, self.link_states());
         let in_contact = states.iter().filter(|(_, state)| state.has_contact());
+        // Gossip holds a silent member up only if another one relays its probes. That one may send no report, because it
+        // is leaving, or runs release 0.5.0.
+        let is_vouched_for =
+            |member: &&MemberStatus| member.state == MemberState::Up && states.get(&[me, member.id]) == Some(&Silent);
+        let vouched_for = self.view.members.iter().filter(is_vouched_for).map(|member| member.id);
         let mut links = Links {
-            reached: in_contact.clone().map(|([_, to], _)| *to).collect(),
+            reached: (in_contact.clone().map(|([_, to], _)| *to).chain(vouched_for.clone())).collect(),
             ..Links::default()
         };
         // A member that has just started has not had the time to connect to all others.
         let steady = in_contact.filter(|(_, state)| **state != JustUp);
-        let running = BTreeSet::from_iter(steady.map(|([_, to], _)| *to).chain([me]));
+        let running = BTreeSet::from_iter(steady.map(|([_, to], _)| *to).chain(vouched_for).chain([me]));
         let down =
             (states.iter()).filter(|(ends, state)| !state.is_up() && ends.iter().all(|end| running.contains(end)));
         // Cuts are told from this node's side, or else from that of the first name.
@@ -177,8 +182,12 @@ impl ClusterHealth<'_> {
 
     /// Whether a member runs, and is down for this node only because their link is cut.
     pub(super) fn is_cut_off(&self, member: &MemberStatus) -> bool {
+        !member.up && self.has_cut_to(member)
+    }
+
+    pub(super) fn has_cut_to(&self, member: &MemberStatus) -> bool {
         let ends = [self.view.node, member.id];
-        !member.up && (self.links().cuts.iter()).any(|cut| ends == [cut.from, cut.to] || ends == [cut.to, cut.from])
+        (self.links().cuts.iter()).any(|cut| ends == [cut.from, cut.to] || ends == [cut.to, cut.from])
     }
 
     /// Whether a member that holds data is cut off from this node. A spare that is cut off prevents no recovery.

@@ -30,7 +30,7 @@ pub enum LinkState {
     OnlyInbound,
     /// This node is connected to the member, which cannot connect back.
     OnlyOutbound,
-    /// Both connections stand, but gossip holds the member down, so its datagrams are blocked.
+    /// Both connections stand, but the member's datagrams do not arrive, or gossip holds it down.
     WithoutGossip,
 }
 
@@ -54,6 +54,10 @@ impl RunningNode {
         let gossiped = BTreeMap::from_iter(self.members().into_iter().map(|member| (member.node, member)));
         // A member that starts sends datagrams before the others have connected to it, so a few of them show no cut.
         let is_heard = |node| (self.inner.gossip_socket.get()).is_some_and(|socket| socket.is_heard_steadily(node));
+        // Gossip probes one member a second, in turns. It may hold a member up whose datagrams are blocked, because a
+        // third member relays the probes, or because a node that hears nobody judges nobody (rule F3).
+        let three_turns = STEADY_AFTER.max(Duration::from_secs(3 * gossiped.len() as u64));
+        let is_mute = |node| (self.inner.gossip_socket.get()).is_some_and(|at| !at.was_heard_within(node, three_turns));
         let links = self.peers().into_iter().filter_map(|peer| {
             let member = gossiped.get(&peer.id)?;
             let gossiped_for = Duration::from_millis(unix_ms().saturating_sub(member.since_ms));
@@ -64,6 +68,7 @@ impl RunningNode {
                 _ if peer.up && peer.is_one_way => LinkState::OnlyOutbound,
                 MemberState::Down if peer.up && is_steady && gossiped_for >= STEADY_AFTER => LinkState::WithoutGossip,
                 MemberState::Down if peer.up => LinkState::JustDown,
+                _ if peer.up && peer.unchanged_for >= three_turns && is_mute(peer.id) => LinkState::WithoutGossip,
                 _ if peer.up && peer.unchanged_for >= CONNECTED_WITHIN => LinkState::Up,
                 _ if peer.up => LinkState::JustUp,
                 _ if !is_steady => LinkState::JustDown,

@@ -103,6 +103,24 @@ fn a_member_that_another_reaches_is_never_replaced() {
     }
 }
 
+/// A leaving member relayed the probes and sent no report, so both ends of a cut called the other "lost just now" for ever.
+#[test]
+fn a_member_that_gossip_holds_up_is_cut_off() {
+    let found = Story::of(3).with_links(&[(1, 2, Silent), (3, 2, JustDown)]).found();
+    assert_eq!(kinds(&found), [StepKind::CheckNetwork], "{}", found.problem);
+}
+
+/// With UDP blocked, a member sent no report. The status promised a loss, and advised finishing an upgrade.
+#[test]
+fn a_connected_member_without_datagrams_is_a_cut_and_no_other_release() {
+    let mut story = Story::of(3).with_links(&[(1, 2, WithoutGossip)]);
+    story.member(2).up = true;
+    story.reports.remove(&NodeId(2));
+    let found = story.found();
+    assert!(found.problem.starts_with("UDP is blocked") && found.others.is_empty());
+    assert_eq!(story.judge().protection.unwrap().disks, 0);
+}
+
 #[test]
 fn views_that_have_just_changed_are_no_cut_and_no_death() {
     for links in [&[(1, 2, JustDown)][..], &[(1, 2, Silent), (3, 2, JustUp)]] {
