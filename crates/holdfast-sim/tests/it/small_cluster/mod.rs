@@ -1,5 +1,7 @@
 //! A few nodes that a test drives step by step: it decides who hears whom, and what rots.
 
+mod samples;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -7,13 +9,11 @@ use bytes::Bytes;
 use holdfast_core::config::{COLLECTION_PARTS_MAX, DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_LIFE_MS, NodeConfig};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, Member};
 use holdfast_core::node::{EndCause, Input, Node, OldRecords};
-use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::comparison::{ComparisonReason, ComparisonState};
-use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::fingerprint::FingerprintKey;
-use holdfast_core::types::ids::{ActorId, BucketId, ClusterId, NodeId, ObjectKey, PartId, RequestId};
+use holdfast_core::types::ids::{ActorId, ClusterId, NodeId, RequestId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Batch, Space, Storage};
 use holdfast_core::types::time::Now;
@@ -22,13 +22,14 @@ use holdfast_core::wire::format::message::encode;
 use holdfast_core::wire::message::{ComparisonSubject, Envelope, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::pull_message::PullReply;
-use holdfast_core::wire::request::{Answer, ClientRequest, Put, PutValue, Request};
+use holdfast_core::wire::request::{Answer, ClientRequest, Request};
 use holdfast_core::wire::salvage::SalvageOutcome;
 use holdfast_sim::hard_disk::{HardDisk, input_of};
 use holdfast_sim::uplinks::{Uplinks, WideArea};
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::{ChunkFault, StoreEvent};
 
+pub(crate) use self::samples::{chunked_value, is_of_registry, key, put, settings};
 use crate::one_key::{bucket, put_bucket};
 use crate::work::Work;
 
@@ -40,72 +41,8 @@ pub(crate) const COMPARE_EVERY_MS: u64 = 3_600_000;
 /// Time between two routine scrubs of a node, in milliseconds.
 pub(crate) const SCRUB_EVERY_MS: u64 = 600_000;
 
-/// A bucket with three homes and stand-ins, whose writes need `w` synced copies.
-pub(crate) const fn settings(w: u8) -> BucketSettings {
-    BucketSettings {
-        id: BucketId(5),
-        version: 1,
-        shards: 1,
-        n: 3,
-        r: 2,
-        w,
-        sloppy: true,
-        strict: false,
-        versioning: Versioning::Off,
-        import: holdfast_core::types::import::ImportState::Never,
-    }
-}
-
 /// The time at which every test begins, in Unix milliseconds.
 pub(crate) const BEGINNING_MS: u64 = 1_700_000_000_000;
-
-pub(crate) fn key(name: &str) -> ObjectKey {
-    ObjectKey {
-        bucket: BucketId(5),
-        key: name.to_owned(),
-    }
-}
-
-pub(crate) fn put(settings: BucketSettings, key: ObjectKey) -> Request {
-    Request::Put(Put {
-        settings,
-        key,
-        context: None,
-        value: PutValue::Object {
-            etag: "e".to_owned(),
-            headers: Vec::new(),
-            body: StoredBody::Inline(Bytes::from_static(b"what was written")),
-        },
-        w: None,
-        wait_all: false,
-        condition: None,
-    })
-}
-
-/// Whether a row belongs to the system bucket. Its key begins with the partition and the bucket.
-pub(crate) fn is_of_registry(row_key: &[u8]) -> bool {
-    row_key.get(2..10) == Some(&[0; 8])
-}
-
-/// An object whose body is one chunk of part 7, without a commit deadline.
-pub(crate) fn chunked_value() -> PutValue {
-    let part = ManifestPart {
-        id: PartId(7),
-        number: 1,
-        size: 1,
-        chunk_bytes: 1,
-        checksums: Vec::new(),
-    };
-    let body = StoredBody::Chunked {
-        manifest: Manifest { parts: vec![part] },
-        commit_deadline_ms: u64::MAX,
-    };
-    PutValue::Object {
-        etag: "large".into(),
-        headers: Vec::new(),
-        body,
-    }
-}
 
 /// Says whether a message from one node to another is delayed.
 type Delays = Box<dyn Fn(usize, usize, &Message) -> bool>;
