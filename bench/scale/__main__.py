@@ -33,6 +33,7 @@ from scale.replication import replication
 from scale.servers import Options
 from scale.simulated import simulated_disks
 from scale.sites.benchmark import ROWS, sites
+from scale.sleeping_disks import sleep
 from scale.slow_reads import slow_reads
 from scale.three_nodes import three_nodes
 from scale.unchanged_sync import unchanged_sync
@@ -72,15 +73,16 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "rebuild": hard_disks.rebuild,
     "restart": hard_disks.restart,
     "metadata-device": hard_disks.metadata_device,
+    "sleep": sleep,
     "zones": hard_disks.zones,
     "crowds": crowds,
     "simulated-disks": simulated_disks,
     "sites": sites,
 }
-# These take long, and the page shows none of their figures.
+# These take long. Of their figures, the page shows only one of `sleep`.
 ONLY_BY_NAME = (
-    "many-objects disk-use import backup replication disks-and-cores erasure identities idle-cluster sites absent deleted-keys".split()
-)
+    "many-objects disk-use import backup replication disks-and-cores erasure identities idle-cluster sites absent deleted-keys sleep"
+).split()
 
 
 def sizes(text: str) -> tuple[int, ...]:

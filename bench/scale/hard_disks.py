@@ -43,11 +43,8 @@ class Shelf:
             disk.set_costs(costs)
 
     def take_usage(self, suffix: str = "") -> list[Usage]:
-        """Of each disk since the last call. The watchdog's probe is left out, because it runs by the clock whatever happens."""
-        return [
-            total(used for file, used in disk.take_usage().items() if file.endswith(suffix) and not file.endswith("/PROBE"))
-            for disk in self.disks
-        ]
+        """Of each disk since the last call."""
+        return [total(used for file, used in disk.take_usage().items() if file.endswith(suffix)) for disk in self.disks]
 
     def is_idle(self) -> bool:
         return all(disk.is_idle() for disk in self.disks)
@@ -255,15 +252,15 @@ def restart(options: Options) -> Iterator[Figure]:
         f"and {total(tables).seeks} for {len(tables)} tables and blob files"
     )
     what = "disk time of a cold start of a nearly empty disk"
-    yield shown(Figure(what, used.busy_s, measured, " s"), what)
+    yield shown(Figure(what, used.busy_s, measured, " s", bar=3.5), what)
 
 
 def metadata_device(options: Options) -> Iterator[Figure]:
-    """One client on four disks. Half of its heads are of a large object."""
+    """One client on four disks. Half of its heads are of a large object. The disks may sleep, or their probes would count."""
     for has_device in (False, True):
         with shelf_of(4) as shelf:
             (device := shelf.data / "metadata").mkdir()
-            with launchers(options, shelf.data, 4, flags=[f"--metadata={device}"] if has_device else []) as servers:
+            with launchers(options, shelf.data, 4, flags=[f"--metadata={device}", "--let-disks-sleep"] if has_device else []) as servers:
                 used = usage_of_metadata(shelf, servers)
         what = f"ms of the disks' time for 100 each of small puts, heads and listings, {'with' if has_device else 'without'} `--metadata`"
         measured = f"{used.seeks} seeks, {used.syncs} syncs, {used.read_bytes:,} bytes read and {used.written_bytes:,} written"
@@ -273,8 +270,8 @@ def metadata_device(options: Options) -> Iterator[Figure]:
 def usage_of_metadata(shelf: Shelf, servers: Machines) -> Usage:
     s3.require(servers, "PUT", "/bucket")
     s3.require(servers, "PUT", "/bucket/large", bytes(MIB))
-    # Up to 10 s after a new piece, the store notes on the data disk how far the metadata have come (rule K7).
-    time.sleep(12)
+    # Up to 10 s after a new piece, the store notes on the data disk how far the metadata have come (rule K7). A probe follows.
+    time.sleep(24)
     for disk in shelf.disks:
         disk.drop_page_cache()
     shelf.set_costs(TYPICAL)

@@ -85,6 +85,10 @@ class HardDisk(MountedDisk):
         """Applies to the requests that arrive from now on."""
         self.ask(f"costs {costs.seek_s} {costs.sync_s} {costs.bytes_per_s}")
 
+    def spin_down(self, spin_up_s: float) -> None:
+        """The next read, direct write or sync waits for so long, and all others queue behind it."""
+        self.ask(f"spin-down {spin_up_s}")
+
     def take_usage(self) -> dict[str, Usage]:
         """For each file, what the requests cost that have arrived since the last call."""
         return {file: Usage(**used) for file, used in self.ask("usage").items()}

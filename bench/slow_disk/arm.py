@@ -54,6 +54,8 @@ class Arm(Generic[Ticket]):
         self.position = ("", 0)
         # Each ticket with the time at which it is done, earliest first.
         self.queue: deque[tuple[float, Ticket]] = deque()
+        # What the next access must wait, because the disk has spun down.
+        self.spin_up_s = 0.0
 
     def access(self, now: float, ticket: Ticket, file: str, offset: int, size: int) -> None:
         """Queues a read, or a write that bypasses the page cache."""
@@ -84,7 +86,8 @@ class Arm(Generic[Ticket]):
         """The end is fixed on arrival, so a late answer on a busy machine does not delay the following ones."""
         self.usage[file].busy_s += seconds
         begins = max(now, self.queue[-1][0]) if self.queue else now
-        self.queue.append((begins + seconds, ticket))
+        self.queue.append((begins + self.spin_up_s + seconds, ticket))
+        self.spin_up_s = 0
 
     def take_done(self, now: float) -> Iterator[Ticket]:
         while self.queue and self.queue[0][0] <= now:

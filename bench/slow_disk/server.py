@@ -128,6 +128,9 @@ class HardDiskServer(Server):
             case ["costs", *numbers]:
                 self.arm.costs = Costs(*map(float, numbers))
                 return "ok"
+            case ["spin-down", seconds]:
+                self.arm.spin_up_s = float(seconds)
+                return "ok"
             case ["usage"]:
                 usage = {file: asdict(used) for file, used in self.arm.usage.items()}
                 self.arm.usage.clear()
@@ -136,4 +139,4 @@ class HardDiskServer(Server):
                 return len(self.arm.queue)
             case ["cpu"]:
                 return time.process_time()
-        return "the commands are `costs [SEEK_S SYNC_S BYTES_PER_S]`, `usage`, `queue` and `cpu`"
+        return "the commands are `costs [SEEK_S SYNC_S BYTES_PER_S]`, `spin-down SPIN_UP_S`, `usage`, `queue` and `cpu`"

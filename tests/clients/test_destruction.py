@@ -109,6 +109,29 @@ def test_a_machine_that_boots_with_a_wrong_clock_expires_nothing_until_the_opera
     assert remove_locked().returncode == 0
 
 
+def test_a_machine_with_a_trusted_clock_expires_objects_after_a_week_without_power(new_machine, work):
+    """Somebody had to run `accept-clock` after every start."""
+    machine, flags = new_machine(), ["--trust-clock", "--unsafe-lifecycle-day-s=10"]
+    machine.start([work / "data"], *flags)
+    s3 = machine.s3()
+    s3.create_bucket(Bucket="aging")
+    s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    machine.holdfast("bucket", "set", "aging", "--expire", "365d", "--yes")
+    put(s3, "aging", "k")
+    versions = [put(s3, "locked", "k", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=days_from_now(days)) for days in (1, 10)]
+
+    def has_ended(version):
+        return machine.holdfast("rm", "hf://locked/k", "--version-id", version, check=False, **machine.variables).returncode == 0
+
+    for offset, ended in (("+7d", 1), ("+14d", 2)):
+        machine.stop()
+        machine.variables = clock(offset)
+        machine.start([work / "data"], *flags)
+        until(lambda ended=ended: has_ended(versions[ended - 1]))
+        assert not any(map(has_ended, versions[ended:]))
+        until(lambda: not keys_of(machine, "aging") and "clock_jumped" not in machine.findings())
+
+
 @pytest.mark.alone
 def test_the_first_start_after_an_upgrade_notices_a_wrong_clock(binary: str, work: Path) -> None:
     """Release 0.3.0 stored no time, so whatever the clock showed at that start was trusted. The archive has fixed ports."""

@@ -33,6 +33,15 @@ def test_a_sync_pays_for_buffered_writes_once_and_moves_the_arm() -> None:
     assert [done for done, _ in arm.queue] == [11, 28, 115, 126]
 
 
+def test_only_the_first_access_pays_for_the_spin_up() -> None:
+    arm: Arm[str] = Arm(COSTS)
+    arm.spin_up_s = 100
+    arm.sync(0, "first", "a")
+    arm.sync(1, "behind it", "a")
+    arm.sync(200, "later", "a")
+    assert [done for done, _ in arm.queue] == [115, 130, 215]
+
+
 def test_the_rest_of_a_split_call_keeps_its_turn() -> None:
     arm: Arm[str] = Arm(COSTS)
     arm.access(0, "first part", "a", 0, MIB)

@@ -17,6 +17,8 @@ from gauntlet.sites import PATIENCE_S, patiently, wait_for
 REQUESTS_AT_ONCE = 6
 # An empty segment keeps its header, and the file system some blocks for its extents.
 EMPTY_SEGMENT_BYTES_MAX = 64 << 10
+# Without holes, the open segment is removed once a 64th of its largest size is dead.
+UNREWRITTEN_BYTES_MAX = 4 << 20
 # A write with an unknown outcome is queued up to 36 s later, and its entry then waits three minutes for it to appear (rule M12).
 QUEUE_WAIT_S = 36 + 180
 READ_ATTEMPTS, HOMES = 3, 3
@@ -213,14 +215,14 @@ def used_bytes(cluster):
 
 
 def await_space(cluster, has_holes):
-    """Reads the segment files, because a node that has lost track of a chunk reports no garbage. Without holes, only the chunks must go."""
+    """Reads the segment files, because a node that has lost track of a chunk reports no garbage."""
 
     def leftovers():
         disks = disks_of(cluster)
         segments = sum(len(list(disk.glob("store/segments/*.seg"))) for disk in disks)
         keys = sorted({piece.key for disk in disks for piece in pieces_in(disk)})
         used = used_bytes(cluster)
-        keeps_space = has_holes and used > segments * EMPTY_SEGMENT_BYTES_MAX
+        keeps_space = used > segments * (EMPTY_SEGMENT_BYTES_MAX if has_holes else UNREWRITTEN_BYTES_MAX)
         return (keys or keeps_space) and f"{used} bytes stay, with chunks of {len(keys)} keys: {keys[:20]}"
 
     wait_for("the space to return", leftovers)

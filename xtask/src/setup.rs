@@ -94,6 +94,27 @@ const SOAK_TOOLS: &[Tool] = &[
         package: "btrfs-progs",
     },
     Tool {
+        program: "mkntfs",
+        probe: &["-V"],
+        package: "ntfs-3g",
+    },
+    Tool {
+        program: "mount.exfat-fuse",
+        probe: &["-V"],
+        package: "exfat-fuse",
+    },
+    // These two end with an error whatever they are asked.
+    Tool {
+        program: "which",
+        probe: &["mkfs.exfat"],
+        package: "exfatprogs",
+    },
+    Tool {
+        program: "which",
+        probe: &["zfs-fuse"],
+        package: "zfs-fuse",
+    },
+    Tool {
         program: "fusermount3",
         probe: &["-V"],
         package: "fuse3",

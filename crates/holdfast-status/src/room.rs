@@ -315,6 +315,7 @@ mod tests {
     const DISK: DiskBytes = DiskBytes {
         used: 1 << 39,
         total: 1 << 40,
+        reserve: 10 << 30,
     };
 
     /// Six disks with the default code 4+2, on which the bucket `logs` is set to keep copies.

@@ -18,6 +18,7 @@ use holdfast_core::types::disk_class::DiskClass;
 use rustix::fs::Advice;
 
 use crate::disk_queue::{DiskQueue, Lane};
+use crate::probe::ProbeResults;
 use crate::watchdog::Watchdog;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -32,7 +33,8 @@ pub enum WhichSync {
     /// The sync of segments with erased records, before their index entries are removed. Without it, a start could
     /// restore the chunks.
     DeadRecords,
-    /// The sync of the segments' directory, before the first chunk in a new segment is reported as durable.
+    /// The sync of the segments' directory, before the first chunk in a new segment is reported as durable, and before a
+    /// removed segment loses its seal.
     SegmentDirectory,
     /// The sync of the format file, before it is renamed into place. Also covers the files that tie rows to a metadata
     /// device or move there, and the journal's mark file at a start and a stop.
@@ -78,11 +80,12 @@ impl WhichSync {
     }
 }
 
-/// Is notified of every file creation, rename and sync, so that a test can compute what a power cut would leave.
+/// Is notified of every file creation, rename, removal and sync, so that a test can compute what a power cut would leave.
 #[cfg(feature = "planted")]
 pub trait Observer: Send + Sync {
     fn created(&self, path: &Path);
     fn renamed(&self, from: &Path, to: &Path);
+    fn removed(&self, _path: &Path) {}
     /// A sync of this file or directory begins. It covers everything written before.
     fn sync_begins(&self, path: &Path);
     /// The sync of this file or directory has succeeded.
@@ -110,6 +113,9 @@ pub struct Disk {
     /// same.
     pub(crate) queue: Arc<DiskQueue>,
     pub(crate) row_queue: Arc<DiskQueue>,
+    /// What the probes have found on the disk of the segments, and on the metadata device if there is one.
+    pub(crate) probe: Arc<ProbeResults>,
+    pub(crate) metadata_probe: Arc<ProbeResults>,
     /// Set by each sync of a segment, so that the module `metadata::generation` learns that the data disk has changed.
     pub(crate) have_segments_changed: Arc<AtomicBool>,
     #[cfg(feature = "planted")]
@@ -159,9 +165,12 @@ impl Disk {
 
     pub(crate) fn remove_if_present(&self, path: &Path) -> io::Result<()> {
         match self.watchdog.watch("removing a file", || fs::remove_file(path)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            removed => removed?,
         }
+        #[cfg(feature = "planted")]
+        self.observe(|observer| observer.removed(path));
+        Ok(())
     }
 
     /// Syncs all ancestors of a new directory, so that its path survives a power cut.

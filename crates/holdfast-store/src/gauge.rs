@@ -2,7 +2,12 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
+use std::time::Duration;
 
+use parking_lot::Mutex;
+
+use crate::disk::Disk;
+use crate::probe::WriteRefusal;
 use crate::rows::RowStore;
 use crate::space::{DiskBytes, FreeSpace};
 
@@ -10,9 +15,14 @@ use crate::space::{DiskBytes, FreeSpace};
 pub(crate) const BLOCK_BYTES: u64 = 512;
 
 /// A read-only handle that measures the disk usage of an engine.
+#[derive(Clone)]
 pub struct DiskGauge {
     pub(crate) rows: Arc<RowStore>,
     pub(crate) space: Arc<FreeSpace>,
+    pub(crate) disk: Disk,
+    /// The last measured size of all segments, with the time since which the disk was idle then.
+    pub(crate) segment_bytes: Arc<Mutex<Option<(Duration, u64)>>>,
+    pub(crate) may_sleep: bool,
 }
 
 impl DiskGauge {
@@ -26,7 +36,7 @@ impl DiskGauge {
     #[must_use]
     pub fn metadata_device(&self) -> Option<(DiskBytes, bool)> {
         let device = self.space.metadata.as_ref()?;
-        let unknown = DiskBytes { used: 0, total: 0 };
+        let unknown = DiskBytes::new(0, 0);
         Some((device.disk_bytes().unwrap_or(unknown), device.is_full()))
     }
 
@@ -42,12 +52,35 @@ impl DiskGauge {
         self.space.is_full()
     }
 
+    /// Why the store is full, if its file system reports free bytes.
+    #[must_use]
+    pub fn refusal(&self) -> Option<WriteRefusal> {
+        self.space.refusal()
+    }
+
+    /// How long ago a disk that may sleep was last tested (rule K8). `None` for any other disk.
+    #[must_use]
+    pub fn untested_for(&self) -> Option<Duration> {
+        self.disk.probe.age().filter(|_| self.may_sleep)
+    }
+
     /// The bytes that rows and chunks occupy, without the holes of removed chunks. The call blocks, because it reads
     /// the metadata of every segment file.
     #[must_use]
     pub fn stored_bytes(&self) -> Option<u64> {
+        // The segments of a sleeping disk have not changed, and their inodes may have left the cache.
+        let idle_since = self.disk.queue.idle_since().filter(|_| self.may_sleep);
+        let known = self
+            .segment_bytes
+            .lock()
+            .filter(|(since, _)| Some(*since) == idle_since);
+        if let Some((_, bytes)) = known {
+            return Some(bytes + self.rows.stored_bytes());
+        }
         let segments = std::fs::read_dir(&self.space.path).ok()?;
         let blocks = segments.filter_map(|segment| Some(segment.ok()?.metadata().ok()?.blocks()));
-        Some(blocks.sum::<u64>() * BLOCK_BYTES + self.rows.stored_bytes())
+        let bytes = blocks.sum::<u64>() * BLOCK_BYTES;
+        *self.segment_bytes.lock() = idle_since.map(|since| (since, bytes));
+        Some(bytes + self.rows.stored_bytes())
     }
 }

@@ -131,18 +131,24 @@ pub(crate) fn first_seqno(file: &File) -> io::Result<Option<u64>> {
 /// The used length of a journal file: the offset after its last non-zero byte. Every batch ends with a non-zero byte.
 pub(crate) fn used_bytes(file: &File) -> io::Result<u64> {
     static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
-    let (mut end, mut buffer) = (data_end(file)?, vec![0; ZEROS.len()]);
-    while end > 0 {
-        let begin = end.saturating_sub(ZEROS.len() as u64);
+    let mut buffer = vec![0; ZEROS.len()];
+    let mut used_in = |begin: u64, end: u64| {
         let step = &mut buffer[..(end - begin) as usize];
         file.read_exact_at(step, begin)?;
         // Compares the block with zeros before it searches, because `memcmp` is much faster than a search.
-        if !ZEROS.starts_with(step) {
-            return Ok(begin + step.iter().rposition(|byte| *byte != 0).map_or(0, |at| at as u64 + 1));
+        let last = (!ZEROS.starts_with(step)).then(|| step.iter().rposition(|byte| *byte != 0));
+        io::Result::Ok(last.flatten().map(|at| begin + at as u64 + 1))
+    };
+    let end = data_end(file)?;
+    let last_begin = end.saturating_sub(ZEROS.len() as u64);
+    let mut used = used_in(last_begin, end)?;
+    if used.is_none() {
+        // The file system hides its holes. The zeros are read forwards, because each step backwards would cost a seek.
+        for begin in (0..last_begin).step_by(ZEROS.len()) {
+            used = used_in(begin, last_begin.min(begin + ZEROS.len() as u64))?.or(used);
         }
-        end = begin;
     }
-    Ok(0)
+    Ok(used.unwrap_or(0))
 }
 
 /// The offset at which the hole at the end of a file begins, so that a start need not read 64 MiB of zeros. Rewinds the

@@ -71,6 +71,7 @@ pub use memory::MemoryStore;
 pub use old_copy::{condemn_rows, has_damaged_rows, is_old_copy_name, is_unsalvaged, old_copies, set_unsalvaged};
 pub use open_error::{MetadataFault, OpenError};
 pub use options::{MetadataOptions, MetadataPlace, MetadataRepair, Options};
+pub use probe::WriteRefusal;
 pub use rows_link::rows_home;
 pub use space::DiskBytes;
 

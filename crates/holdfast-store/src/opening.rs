@@ -15,7 +15,7 @@ use crate::disk::Disk;
 use crate::old_copy::{condemn_rows, damage_in_tables};
 use crate::open_error::OpenError;
 use crate::options::Options;
-use crate::probe;
+use crate::probe::Probe;
 use crate::rows::RowStore;
 use crate::rows_link::rows_home;
 use crate::space::{DiskBytes, FreeSpace, open_ballast};
@@ -86,7 +86,14 @@ pub(crate) fn open_watched(
     };
     let data_dir = owner.0.watch("opening the store", || DataDir::open(&disk, directory))?;
     if let Some(time_max) = options.operation_time_max {
-        probe::start(directory, "testing a write and a read", &owner.0, time_max).map_err(open_error)?;
+        let probe = Probe {
+            directory: directory.to_owned(),
+            doing: "testing a write and a read",
+            watchdog: owner.0.clone(),
+            results: Arc::clone(&disk.probe),
+            sleeping: options.may_sleep.then(|| Arc::clone(&disk.queue)),
+        };
+        probe.start(time_max).map_err(open_error)?;
     }
     Ok((disk, data_dir, owner))
 }
@@ -116,10 +123,16 @@ pub(crate) fn guard_metadata(disk: &Disk, data_dir: &DataDir, options: &Options)
         return Ok(None);
     }
     if let Some(time_max) = options.operation_time_max {
-        let started = probe::start(home, "testing the metadata device", &disk.watchdog, time_max);
-        started.map_err(|error| OpenError::from_io(home, error))?;
+        let probe = Probe {
+            directory: home.clone(),
+            doing: "testing the metadata device",
+            watchdog: disk.watchdog.clone(),
+            results: Arc::clone(&disk.metadata_probe),
+            sleeping: None,
+        };
+        probe.start(time_max).map_err(|error| OpenError::from_io(home, error))?;
     }
-    Ok(options.ballast.then(|| open_ballast(home)))
+    Ok(options.ballast.then(|| open_ballast(home, None)))
 }
 
 /// The store's directory, or its rows' directory on a metadata device, if that disk has only its reserve left.
@@ -129,25 +142,28 @@ pub(crate) fn full_device(directory: &Path) -> Option<PathBuf> {
 }
 
 pub(crate) fn free_space(
+    disk: &Disk,
     data_dir: &DataDir,
     options: &Options,
     rows: Arc<RowStore>,
     metadata_ballast: Option<Ballast>,
 ) -> FreeSpace {
-    let of_rows = |path, store_count: u64| {
+    let of_rows = |path, reserve_bytes, store_count: u64| {
         // Each store that shares the metadata device is assumed to need as much free space as this one.
         let headroom = move |reserve: u64| {
-            reserve.max(store_count * rows.merge_bytes_max()) + store_count * rows.unflushed_bytes()
+            (reserve.max(store_count * rows.merge_bytes_max())).saturating_add(store_count * rows.unflushed_bytes())
         };
-        let mut space = FreeSpace::new(path, options.reserve_bytes, Box::new(headroom));
+        let mut space = FreeSpace::new(path, reserve_bytes, Box::new(headroom));
         space.store_count = store_count;
         space
     };
     if data_dir.rows_home == data_dir.root() {
-        return of_rows(data_dir.segments(), 1);
+        return of_rows(data_dir.segments(), options.reserve_bytes, 1).with_probe(&disk.probe);
     }
-    let device = of_rows(data_dir.rows_home.clone(), options.metadata.neighbour_count + 1);
+    let device = of_rows(data_dir.rows_home.clone(), None, options.metadata.neighbour_count + 1);
     let mut space = FreeSpace::new(data_dir.segments(), options.reserve_bytes, Box::new(|reserve| reserve));
-    space.metadata = Some(Box::new(device.with_ballast(metadata_ballast)));
-    space
+    space.metadata = Some(Box::new(
+        device.with_ballast(metadata_ballast).with_probe(&disk.metadata_probe),
+    ));
+    space.with_probe(&disk.probe)
 }

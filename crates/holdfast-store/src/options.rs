@@ -48,13 +48,18 @@ pub struct MetadataOptions {
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Bytes of the disk that new data must leave free, because deletes, compaction and repair need
-    /// room before they free any. `None`: 512 MiB or 1 % of the disk, whichever is more.
+    /// room before they free any. `None`: [`default_reserve_bytes`](holdfast_core::types::storage::default_reserve_bytes),
+    /// which a metadata device always has.
     pub reserve_bytes: Option<u64>,
     /// Whether to keep a ballast file of up to 32 MiB, whose removal makes room for deletions when the disk is full.
     pub ballast: bool,
     /// Size at which a segment is sealed. 256 MiB mean few files on a full disk, and a short scan
     /// after a crash, which reads at most one of them.
     pub segment_bytes_max: u64,
+    /// Whether the file system can punch holes. If not, the store frees space by rewriting segments.
+    pub has_holes: bool,
+    /// Whether the disk of the segments may spin down (rule K8). It needs a metadata device and an `operation_time_max`.
+    pub may_sleep: bool,
     /// Memory for caches: half for rows that are read often, half for fjall's blocks. The page cache is behind both.
     pub cache_bytes: u64,
     /// Most files of rows and small bodies that stay open; at least 10. A read of any other file must open it first,
@@ -109,6 +114,8 @@ impl Default for Options {
             reserve_bytes: None,
             ballast: false,
             segment_bytes_max: 256 << 20,
+            has_holes: true,
+            may_sleep: false,
             cache_bytes: 8 << 20,
             table_files_max: 300,
             memtable_bytes_max: 16 << 20,
@@ -135,15 +142,19 @@ impl Default for Options {
 impl Options {
     /// Creates the handle for file access, with the syncs and I/O queues that these options ask for.
     pub(crate) fn disk(&self) -> Disk {
-        let queue = DiskQueue::new();
+        // A disk gets half of its timeout to spin up, which is 30 s under rule K3.
+        let spin_up_time = self.operation_time_max.filter(|_| self.may_sleep).map(|time| time / 2);
+        let queue = DiskQueue::new(spin_up_time);
         Disk {
             row_queue: match self.metadata.place {
-                Some(MetadataPlace::Device(_)) => DiskQueue::new(),
+                Some(MetadataPlace::Device(_)) => DiskQueue::new(None),
                 _ => queue.clone(),
             },
             queue,
             unsafe_no_sync: self.unsafe_no_sync,
             watchdog: Watchdog::default(),
+            probe: Arc::default(),
+            metadata_probe: Arc::default(),
             have_segments_changed: Arc::default(),
             #[cfg(feature = "planted")]
             skip_sync: self.skip_sync,

@@ -40,7 +40,7 @@ impl Urgency {
         let new_bytes = usage.dead_bytes.saturating_sub(left_bytes);
         match self {
             Self::Routine => {
-                new_bytes >= (disk.reserve() / 8).clamp(BYTES_MIN, ROUTINE_BYTES_MIN)
+                new_bytes >= (disk.reserve / 8).clamp(BYTES_MIN, ROUTINE_BYTES_MIN)
                     && usage.dead_bytes > (usage.disk_bytes / 3).min(disk.usable())
             }
             Self::DiskFull => new_bytes >= BYTES_MIN && new_bytes > usage.disk_bytes / 100,
@@ -185,15 +185,12 @@ impl Reclaimer {
             // once.
             space.disk_bytes().map_or(u64::MAX, DiskBytes::free) / space.store_count
         };
-        let disk = space.disk_bytes().unwrap_or(DiskBytes {
-            used: 0,
-            total: u64::MAX,
-        });
+        let disk = space.disk_bytes().unwrap_or(DiskBytes::new(0, u64::MAX));
         let merge = FullMerge {
             rows,
             free_bytes: &free_bytes,
             // Keeps each new blob file within half the reserve, so that even a full disk has room to rewrite it later.
-            batch_bytes: disk.reserve() / 2 / space.store_count,
+            batch_bytes: disk.reserve / 2 / space.store_count,
             dead_share_min: urgency.dead_share_min(),
             is_stopping: Arc::clone(&self.is_stopping),
         };
@@ -259,10 +256,7 @@ mod tests {
     #[test]
     fn a_merge_needs_enough_new_dead_bytes() {
         let due = |dead_mib: u64, left_mib: u64, free_mib: u64| {
-            let disk = DiskBytes {
-                used: (10_000 - free_mib) << 20,
-                total: 10_000 << 20,
-            };
+            let disk = DiskBytes::new((10_000 - free_mib) << 20, 10_000 << 20);
             let usage = KeyspaceUsage {
                 disk_bytes: 600 << 20,
                 dead_bytes: dead_mib << 20,

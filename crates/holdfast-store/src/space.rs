@@ -6,10 +6,14 @@
 //!
 //! `statvfs` is called at most once a second, earlier if much was written, and never while nothing is written.
 //!
+//! A file system that refuses writes is full whatever it reports, until a trial of the probe succeeds.
+//!
 //! A store with a metadata device is full when either device is. Deletions need room only on the device of the rows.
 
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
@@ -17,6 +21,7 @@ use holdfast_core::types::storage::{RESERVE_BYTES_MIN, default_reserve_bytes, wi
 use tracing::{info, warn};
 
 use crate::ballast::Ballast;
+use crate::probe::{ProbeResults, WriteRefusal, reports_no_inodes};
 
 /// With fewer free bytes, even deletions are refused, because the journal must never meet a full disk.
 const DELETION_BYTES_MIN: u64 = 1 << 20;
@@ -28,15 +33,31 @@ pub struct DiskBytes {
     /// The bytes of the file system that are in use, or reserved for other users.
     pub used: u64,
     pub total: u64,
+    /// The bytes that a store on this disk leaves free.
+    pub reserve: u64,
 }
 
 impl DiskBytes {
+    /// A disk with the default reserve.
+    #[must_use]
+    pub fn new(used: u64, total: u64) -> Self {
+        let reserve = default_reserve_bytes(total);
+        Self { used, total, reserve }
+    }
+
+    /// The same disk with the reserve that an operator has set, if any.
+    #[must_use]
+    pub fn with_reserve(self, reserve_bytes: Option<u64>) -> Self {
+        let reserve = reserve_bytes.unwrap_or(self.reserve);
+        Self { reserve, ..self }
+    }
+
     /// Measures the file system at `path`. Returns `None` if `statvfs` fails, or the file system has no size.
     pub(crate) fn of(path: &Path) -> Option<Self> {
         let disk = rustix::fs::statvfs(path).ok().filter(|disk| disk.f_blocks > 0)?;
         let total = disk.f_blocks.saturating_mul(disk.f_frsize);
         let used = total.saturating_sub(disk.f_bavail.saturating_mul(disk.f_frsize));
-        Some(Self { used, total })
+        Some(Self::new(used, total))
     }
 
     #[must_use]
@@ -44,21 +65,17 @@ impl DiskBytes {
         self.total.saturating_sub(self.used)
     }
 
-    pub(crate) fn reserve(self) -> u64 {
-        default_reserve_bytes(self.total)
-    }
-
     /// The free bytes beyond the reserve.
     #[must_use]
-    pub fn usable(self) -> u64 {
-        self.free().saturating_sub(default_reserve_bytes(self.total))
+    pub const fn usable(self) -> u64 {
+        self.free().saturating_sub(self.reserve)
     }
 
     /// Whether only the reserve is free, so that a store on this disk refuses new data. A store may refuse earlier, to
     /// leave room for merges.
     #[must_use]
-    pub fn has_only_reserve(self) -> bool {
-        self.free() < default_reserve_bytes(self.total)
+    pub const fn has_only_reserve(self) -> bool {
+        self.free() < self.reserve
     }
 }
 
@@ -83,6 +100,7 @@ pub(crate) struct FreeSpace {
     /// Whether the disk was full at any time since the store was opened.
     was_full: AtomicBool,
     ballast: Option<Ballast>,
+    probe: Arc<ProbeResults>,
     /// Bytes written since the free space was last measured.
     written: AtomicU64,
     /// After this many written bytes, the free space is measured again before its cached value expires.
@@ -97,7 +115,7 @@ impl FreeSpace {
         Self {
             device: std::fs::metadata(&path).ok().map(|directory| directory.dev()),
             written_max: DiskBytes::of(&path)
-                .map_or(u64::MAX, DiskBytes::reserve)
+                .map_or(u64::MAX, |disk| disk.with_reserve(reserve_bytes).reserve)
                 .min(RESERVE_BYTES_MIN)
                 / 8,
             path,
@@ -111,6 +129,7 @@ impl FreeSpace {
             refuses_deletions: AtomicBool::new(false),
             was_full: AtomicBool::new(false),
             ballast: None,
+            probe: Arc::default(),
             store_count: 1,
             metadata: None,
             written: AtomicU64::new(0),
@@ -119,6 +138,24 @@ impl FreeSpace {
 
     pub(crate) fn with_ballast(self, ballast: Option<Ballast>) -> Self {
         Self { ballast, ..self }
+    }
+
+    pub(crate) fn with_probe(self, probe: &Arc<ProbeResults>) -> Self {
+        let probe = Arc::clone(probe);
+        Self { probe, ..self }
+    }
+
+    /// Counts the disk as full if it has refused a write for lack of room, although it reports free bytes.
+    pub(crate) fn note_failed_write(&self, error: &io::Error) {
+        self.ask();
+        if !self.full.load(Ordering::Relaxed) {
+            self.probe.note_failed_write(&self.path, error);
+        }
+    }
+
+    /// Why the disk or the metadata device refuses writes although it reports free bytes.
+    pub(crate) fn refusal(&self) -> Option<WriteRefusal> {
+        self.probe.refusal().or_else(|| self.metadata.as_ref()?.refusal())
     }
 
     /// The free space of the disk that holds the rows.
@@ -134,11 +171,13 @@ impl FreeSpace {
     /// next write and without its cause, and by then there may be room again.
     pub(crate) fn may_explain_failure(&self) -> bool {
         self.was_full.load(Ordering::Relaxed)
+            || self.refusal().is_some()
+            || reports_no_inodes(&self.path)
             || self.disk_bytes().is_some_and(DiskBytes::has_only_reserve)
             || self.metadata.as_deref().is_some_and(Self::may_explain_failure)
     }
 
-    /// Whether the disk has only its reserve left.
+    /// Whether the disk has only its reserve left, or refuses writes.
     pub(crate) fn is_full(&self) -> bool {
         let now_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX - 1) + 1;
         let asked_ms = self.asked_ms.load(Ordering::Relaxed);
@@ -153,7 +192,9 @@ impl FreeSpace {
             self.written.store(0, Ordering::Relaxed);
             self.ask();
         }
-        self.metadata.as_deref().is_some_and(Self::is_full) || self.full.load(Ordering::Relaxed)
+        self.metadata.as_deref().is_some_and(Self::is_full)
+            || self.full.load(Ordering::Relaxed)
+            || self.probe.refusal().is_some()
     }
 
     /// Whether the disk has less free space than a witness keeps for records.
@@ -171,7 +212,7 @@ impl FreeSpace {
 
     /// Measures the disk now with `statvfs`. Returns `None` if its size is unknown.
     pub(crate) fn disk_bytes(&self) -> Option<DiskBytes> {
-        DiskBytes::of(&self.path)
+        DiskBytes::of(&self.path).map(|disk| disk.with_reserve(self.reserve_bytes))
     }
 
     /// Counts written bytes, which trigger an early check of the free space, so that a fast writer cannot use up the
@@ -197,7 +238,7 @@ impl FreeSpace {
                     .store(free < DELETION_BYTES_MIN, Ordering::Relaxed);
                 // Applies the headroom for merges only to clients' writes. Deletes must continue, or nothing would ever
                 // free space.
-                let headroom = self.reserve_bytes.unwrap_or_else(|| (self.headroom)(reserve));
+                let headroom = (self.headroom)(reserve).max(reserve);
                 (free < headroom, free < reserve / 2)
             }
             Err(error) => {
@@ -222,10 +263,10 @@ impl FreeSpace {
 
 /// The ballast of the store in this directory. If the disk is full, the file is removed at once,
 /// because opening the store needs room.
-pub(crate) fn open_ballast(directory: &Path) -> Ballast {
+pub(crate) fn open_ballast(directory: &Path, reserve_bytes: Option<u64>) -> Ballast {
     let ballast = Ballast(directory.join("BALLAST"));
     if let Some(disk) = DiskBytes::of(directory) {
-        ballast.adjust(disk.free(), default_reserve_bytes(disk.total));
+        ballast.adjust(disk.free(), disk.with_reserve(reserve_bytes).reserve);
     }
     ballast
 }
@@ -239,6 +280,7 @@ mod tests {
         assert_eq!(default_reserve_bytes(1 << 30), (1 << 30) / 10);
         assert_eq!(default_reserve_bytes(10 << 30), 512 << 20);
         assert_eq!(default_reserve_bytes(1000 << 30), 10 << 30);
+        assert_eq!(default_reserve_bytes(20_000 << 30), 10 << 30);
     }
 
     #[test]

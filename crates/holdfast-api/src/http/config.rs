@@ -65,6 +65,8 @@ pub struct ApiConfig {
     pub master_key: Option<String>,
     /// The Vault that wraps the master key, if any.
     pub vault: Option<VaultSettings>,
+    /// Whether a clock that is far ahead of the stored time counts as right, as after a long shutdown (rule J2).
+    pub trusts_clock: bool,
     /// The length of a day in lifecycle rules. Only tests shorten it.
     pub lifecycle_day_ms: u64,
     /// The length of a day in the usage history. Only tests shorten it.
@@ -119,6 +121,7 @@ impl ApiConfig {
             master_key_file: self.master_key_file.clone(),
             master_key: self.master_key.clone(),
             vault: self.vault.clone(),
+            trusts_clock: self.trusts_clock,
             lifecycle_day_ms: self.lifecycle_day_ms,
             usage_day_ms: self.usage_day_ms,
             requests_max: self.limits.connections_max,
@@ -170,6 +173,7 @@ impl Default for ApiConfig {
             master_key_file: None,
             master_key: None,
             vault: None,
+            trusts_clock: backend.trusts_clock,
             lifecycle_day_ms: backend.lifecycle_day_ms,
             usage_day_ms: backend.usage_day_ms,
             root_key_id: None,

@@ -76,11 +76,11 @@ impl Space {
     ];
 }
 
-/// The space that a store leaves free by default: 512 MiB or 1 % of the disk, whichever is more. On disks below 5 GiB it is
+/// The space that a store leaves free by default: 1 % of the disk, but from 512 MiB to 10 GiB. On disks below 5 GiB it is
 /// a tenth, or nothing would fit on them.
 #[must_use]
 pub fn default_reserve_bytes(total_bytes: u64) -> u64 {
-    RESERVE_BYTES_MIN.max(total_bytes / 100).min(total_bytes / 10)
+    ((total_bytes / 100).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX)).min(total_bytes / 10)
 }
 
 /// The space that a witness keeps free of chunks, so that records still fit while it stands in for a server (rule W3): a
@@ -92,6 +92,8 @@ pub fn witness_reserve_bytes(total_bytes: u64) -> u64 {
 
 /// The minimum of free space that a store keeps by default, except on small disks.
 pub const RESERVE_BYTES_MIN: u64 = 512 << 20;
+/// The cap of the default reserve. Without it, a large disk that others have nearly filled would refuse a small object.
+const RESERVE_BYTES_MAX: u64 = 10 << 30;
 
 /// Changes that become visible together, and durable together or not at all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

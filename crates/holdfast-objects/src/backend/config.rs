@@ -24,6 +24,8 @@ pub struct BackendConfig {
     pub master_key: Option<String>,
     /// The Vault that wraps the master key, if any.
     pub vault: Option<VaultSettings>,
+    /// Whether a clock that is far ahead of the stored time counts as right, as after a long shutdown (rule J2).
+    pub trusts_clock: bool,
     /// The length of a day in lifecycle rules. Only tests shorten it.
     pub lifecycle_day_ms: u64,
     /// The length of a day in the usage history. Only tests shorten it.
@@ -47,6 +49,7 @@ impl Default for BackendConfig {
             master_key_file: None,
             master_key: None,
             vault: None,
+            trusts_clock: false,
             lifecycle_day_ms: holdfast_s3::configuration::lifecycle::DAY_MS,
             usage_day_ms: holdfast_s3::configuration::lifecycle::DAY_MS,
             requests_max: 4096,

@@ -88,13 +88,17 @@ async fn advance(backend: &Backend, jumps: &mut JumpDetector) -> BackendResult<O
     match TimeVerdict::of(stored, now_ms) {
         TimeVerdict::Fresh => return Ok(None),
         TimeVerdict::Behind => return Ok(stored),
-        TimeVerdict::Ahead if depends_on_time(&client.registry()) || is_time_needed_by_majority(backend).await? => {
+        TimeVerdict::Ahead
+            if !backend.trusts_clock
+                && (depends_on_time(&client.registry()) || is_time_needed_by_majority(backend).await?) =>
+        {
             return Ok(stored);
         }
         _ if is_unconfirmed => return Ok(None),
         TimeVerdict::Unknown | TimeVerdict::Stale | TimeVerdict::Ahead => {}
     }
     let next = match time {
+        Some(_) if backend.trusts_clock => TrustedTime::at(now_ms),
         Some(time) => time.advanced_to(now_ms),
         // With no stored time, uses the previous run's last write, so that the next poll can judge the clock by it.
         None => TrustedTime::at(backend.time_before_start().unwrap_or(now_ms)),

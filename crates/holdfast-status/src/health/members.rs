@@ -11,10 +11,10 @@ use holdfast_objects::server::MemberStatus;
 
 use super::recovery::RECOVER;
 use super::report::RegisterReport;
-use super::steps::{Awaited, Purpose, Step};
+use super::steps::{Awaited, Step};
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
 use crate::layout_change::member_names;
-use crate::wording::{counted, dead_bytes_text, duration_text, join_names, progress_text};
+use crate::wording::{counted, duration_text, join_names, progress_text};
 
 /// The grace period for a member's first report. Its front ends, which send reports, start some seconds
 /// after it is up.
@@ -263,29 +263,6 @@ impl ClusterHealth<'_> {
         report.and_then(|report| report.dead_bytes).unwrap_or(0)
     }
 
-    fn full_disks(&self) -> Option<HealthFinding> {
-        let is_full = |member: &&MemberStatus| {
-            self.is_full(member) && !self.is_only_metadata_full(member) && !self.is_the_witness(member)
-        };
-        let full = Vec::from_iter(self.members_up().filter(is_full));
-        let (of, places) = (
-            if self.has_disks() { "" } else { "of " },
-            self.places(full.iter().copied()),
-        );
-        let text = match full.len() {
-            0 => return None,
-            1 => format!("The disk {of}{places} is full: it refuses new data."),
-            _ => format!("The disks {of}{places} are full: they refuse new data."),
-        };
-        let dead = dead_bytes_text(full.iter().map(|member| self.dead_bytes(member)));
-        let mut finding = FindingKind::DiskFull.says(text + &dead);
-        if self.spares_with_room().next().is_some() {
-            let by_spares = Advice::first([Step::Recover(Purpose::AddSpares)]);
-            finding.advice = by_spares.otherwise(finding.advice.steps().cloned());
-        }
-        Some(finding)
-    }
-
     pub(super) fn is_low(&self, member: &MemberStatus) -> bool {
         !self.is_full(member) && self.disk(member).is_some_and(|disk| disk.free() < disk.total / 10)
     }
@@ -392,6 +369,7 @@ impl ClusterHealth<'_> {
             let version = match self.reports.get(&member.id) {
                 Some(report) => report.version.as_str(),
                 None if self.now_ms.saturating_sub(member.since_ms) < REPORTS_WITHIN_MS => continue,
+                None if self.has_cut_to(member) => continue,
                 None if member.state == MemberState::Up => "one that does not report its number",
                 None => continue,
             };

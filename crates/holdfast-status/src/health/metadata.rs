@@ -7,7 +7,7 @@ use holdfast_objects::server::MemberStatus;
 use holdfast_store::DiskBytes;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::wording::join_names;
+use crate::wording::{duration_text, join_names};
 
 const MAKE_ROOM: &str = "enlarge the device, restart with a larger one as --metadata, or delete small objects. \
                          `holdfast server --check` names the directories on it that no disk uses";
@@ -23,7 +23,7 @@ impl ClusterHealth<'_> {
 
     pub(super) fn metadata_space(&self, member: &MemberStatus) -> Option<DiskBytes> {
         let (used, total, _) = self.metadata_report(member)?;
-        (total > 0).then_some(DiskBytes { used, total })
+        (total > 0).then(|| DiskBytes::new(used, total))
     }
 
     fn is_metadata_full(&self, member: &MemberStatus) -> bool {
@@ -44,11 +44,13 @@ impl ClusterHealth<'_> {
 
     pub(super) fn full_metadata(&self) -> Option<HealthFinding> {
         let hosts = self.device_hosts(|member| self.is_metadata_full(member))?;
-        Some(HealthFinding {
+        let finding = HealthFinding {
             kind: FindingKind::DiskFull,
             text: format!("The metadata device is full on {hosts}: the disks there refuse new data."),
             advice: MAKE_ROOM.into(),
-        })
+        };
+        let full = Vec::from_iter(self.members_up().filter(|member| self.is_metadata_full(member)));
+        Some(self.with_refusal(finding, &full))
     }
 
     pub(super) fn low_metadata(&self) -> Option<HealthFinding> {
@@ -75,6 +77,17 @@ impl ClusterHealth<'_> {
         }
         if self.host_count(self.layout.serving().map(|member| member.id)) == 1 {
             shown.notes.push("That device must be a mirror.".to_owned());
+        }
+        shown
+    }
+
+    /// Adds a note on disks that may sleep, because one that dies asleep is noticed only at its next test (rule K8).
+    pub(super) fn with_sleeping_disks(&self, mut shown: Protection) -> Protection {
+        if let Some(untested_s) = self.reporting().filter_map(|(_, report)| report.untested_s).max() {
+            let ago = duration_text(untested_s.saturating_mul(1_000));
+            shown
+                .notes
+                .push(format!("Disks may sleep, and were last tested {ago} ago."));
         }
         shown
     }

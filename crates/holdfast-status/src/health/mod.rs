@@ -21,6 +21,7 @@ mod diagnosis;
 mod drives;
 mod events;
 mod finding;
+mod full_disks;
 mod garbage;
 mod hosts;
 mod idle_disks;
@@ -397,13 +398,14 @@ impl ClusterHealth<'_> {
 
     /// A member's disk space, from its report if there is one. Gossip has the same figures, but up to a minute old.
     fn disk(&self, member: &MemberStatus) -> Option<DiskBytes> {
-        let reported = self.reports.get(&member.id).and_then(|report| report.disk_bytes);
+        let report = self.reports.get(&member.id);
+        let reported = report.and_then(|report| report.disk_bytes);
         let gossiped = member
             .facts
             .as_ref()
             .map(|facts| (facts.disk_used_bytes, facts.disk_total_bytes));
         let (used, total) = reported.or(gossiped)?;
-        (total > 0).then_some(DiskBytes { used, total })
+        (total > 0).then(|| DiskBytes::new(used, total).with_reserve(report.and_then(|report| report.reserve_bytes)))
     }
 
     fn is_full(&self, member: &MemberStatus) -> bool {

@@ -31,7 +31,7 @@ impl ClusterHealth<'_> {
         self.protection.get_or_init(|| {
             let (facts, drives) = (self.code_facts(), self.shared_drives());
             let shown = protection(self.layout, self.buckets, &facts, &self.losses(), &drives);
-            self.with_full_disks(self.with_metadata_devices(shown))
+            self.with_full_disks(self.with_sleeping_disks(self.with_metadata_devices(shown)))
         })
     }
 }

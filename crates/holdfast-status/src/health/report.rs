@@ -12,6 +12,7 @@ use holdfast_objects::server::conditions::RaisedCondition;
 use serde::{Deserialize, Serialize};
 
 use super::comparisons::ScheduleReport;
+use super::full_disks::RefusalReport;
 use super::links::LinkReport;
 use crate::wording::bounded_text;
 
@@ -93,6 +94,15 @@ pub(crate) struct MemberReport {
     pub(crate) file_system: Option<u32>,
     /// Whether the member refuses new data.
     pub(crate) is_full: bool,
+    /// Why the member is full, if its file system reports free bytes. Release 0.5.0 does not send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) refusal: Option<RefusalReport>,
+    /// The member's reserve, if it is not the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reserve_bytes: Option<u64>,
+    /// For how many seconds the member's disk has not been tested, if it may sleep (rule K8).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) untested_s: Option<u64>,
     /// The space that deleted small objects still take on the member, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) dead_bytes: Option<u64>,

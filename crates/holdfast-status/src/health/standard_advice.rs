@@ -120,7 +120,9 @@ impl FindingKind {
                 "check the disk and the kernel's log there; if the disk does not recover, take it out of service, keep it \
                  for `holdfast salvage OLD_DISK`, and run `holdfast recover`"
             }
-            Self::ClockJumped => "set the clock; if it is right, run `holdfast cluster accept-clock`",
+            Self::ClockJumped => {
+                "set the clock; if it is right, run `holdfast cluster accept-clock`. A machine that is often off for days needs --trust-clock"
+            }
             Self::ClockOff => "run `timedatectl set-ntp true` on that machine; it needs no restart",
             Self::Maintenance => {
                 "start it when its maintenance is over. The mark ends an hour later, or with `holdfast cluster \

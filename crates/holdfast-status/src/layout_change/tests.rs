@@ -72,10 +72,7 @@ fn preview_of_disks(layout: &Layout, down: &str, request: Value) -> ChangeResult
 
 fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Value) -> ChangeResult<Value> {
     let space = || MemberSpace {
-        disk: Some(DiskBytes {
-            used: 300 << 30,
-            total: disk_gib << 30,
-        }),
+        disk: Some(DiskBytes::new(300 << 30, disk_gib << 30)),
         stored_bytes: Some(300 << 30),
         is_refilling: false,
         lacks_master_key: false,

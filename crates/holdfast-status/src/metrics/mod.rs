@@ -127,7 +127,7 @@ async fn anonymous_page(
         imports::write(&mut page, backend);
         replication::write(&mut page, backend);
         if let Some(running) = node.running() {
-            store::write(&mut page, running);
+            store::write(&mut page, running, node.disk());
         }
         let last_whole = BackupHistory::cached(backend).last_whole;
         page.single(

@@ -1,10 +1,11 @@
 //! What limits the speed of a node: the core's lock, the cache and the disk (rule Q5).
 
 use holdfast_objects::server::NodeRuntime;
+use holdfast_store::DiskGauge;
 
 use super::page::MetricsPage;
 
-pub(super) fn write(page: &mut MetricsPage, node: NodeRuntime<'_>) {
+pub(super) fn write(page: &mut MetricsPage, node: NodeRuntime<'_>, disk: Option<DiskGauge>) {
     let store = node.store_statistics();
     page.single(
         "holdfast_core_lock_held_seconds_total",
@@ -60,5 +61,10 @@ pub(super) fn write(page: &mut MetricsPage, node: NodeRuntime<'_>) {
         "holdfast_store_write_stalls_total",
         "Times that writes waited, because flushes or compactions were behind.",
         store.write_stalls,
+    );
+    page.single(
+        "holdfast_store_untested_seconds",
+        "How long ago the disk was last tested, with `--let-disks-sleep`. Otherwise 0.",
+        (disk.and_then(|disk| disk.untested_for())).map_or(0, |time| time.as_secs()),
     );
 }

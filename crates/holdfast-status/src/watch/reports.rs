@@ -18,6 +18,7 @@ use holdfast_node::runtime::LinkState;
 use holdfast_objects::features::backup::history::BackupHistory;
 use holdfast_objects::features::expiry::pause;
 use holdfast_objects::server::{CertificateValidity, ClusterView, MemberStatus, NodeControl, NodeRuntime, Operator};
+use holdfast_store::DiskBytes;
 
 use super::WatchState;
 use super::disks::hash_of;
@@ -353,6 +354,7 @@ impl WatchState {
         // Returning nodes that still need the operator's approval come first, because the list is cut.
         returning.sort_by_key(|one| one.is_approved);
         let twins = node.running().map(NodeRuntime::twins).unwrap_or_default();
+        let space = node.disk().and_then(|disk| disk.disk_bytes());
         MemberReport {
             run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
             version: VERSION.to_owned(),
@@ -385,10 +387,15 @@ impl WatchState {
             single_copies,
             witness_bytes_per_s: self.witness_bytes_per_s(view),
             conditions: self.backend.conditions.all(),
-            disk_bytes: node
+            disk_bytes: space.map(|disk| (disk.used, disk.total)),
+            refusal: node.disk().and_then(|disk| disk.refusal()).map(Into::into),
+            reserve_bytes: space
+                .filter(|disk| *disk != DiskBytes::new(disk.used, disk.total))
+                .map(|disk| disk.reserve),
+            untested_s: node
                 .disk()
-                .and_then(|disk| disk.disk_bytes())
-                .map(|disk| (disk.used, disk.total)),
+                .and_then(|disk| disk.untested_for())
+                .map(|time| time.as_secs()),
             metadata: (node.disk().and_then(|disk| disk.metadata_device()))
                 .map(|(device, is_full)| (device.used, device.total, is_full)),
             file_system: node.disk().and_then(|disk| disk.device()).map(file_system_id),

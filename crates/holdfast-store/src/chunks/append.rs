@@ -7,31 +7,29 @@
 //! The thread never waits for a read. Removals, and the check of a chunk that may exist already, run on thread pools,
 //! and return as jobs ([`order`](super::order)). Background writes wait for their turn at the disk in the same way.
 
-use std::collections::{HashSet, VecDeque};
-use std::io;
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::mpsc::Sender;
 
-use bytes::Bytes;
 use holdfast_core::types::disk_class::DiskClass;
-use holdfast_core::types::erasure::Piece;
 use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError};
 use parking_lot::{Condvar, Mutex};
-use tracing::{debug, warn};
+use tracing::warn;
 
 use super::changes::IndexChanges;
+use super::group::Group;
 use super::open_segment::Tail;
 use super::order::{ChunkOrder, ChunkPlace};
-use super::record::{SEGMENT_HEADER_BYTES, piece_body_offset};
 use super::remove::{Removal, RemovalTarget, RemoveJob};
+use super::waste::Waste;
 use super::write::{WriteJob, WriteStep};
-use super::{ChunkLocation, SegmentFiles, SegmentNumber, index, read};
+use super::{ChunkLocation, SegmentFiles, SegmentNumber, read};
 use crate::completions::{Completions, StoreFailure};
-use crate::data_dir::StoreFormat;
-use crate::disk::{Disk, WhichSync};
+use crate::disk::Disk;
 use crate::disk_queue::{DiskTurn, Lane};
 use crate::piece::VerifiedPiece;
 use crate::read_pool::{ReadPool, unless_panicked};
-use crate::rows::{Change, KeyspaceId, RowStore};
+use crate::rows::RowStore;
 use crate::space::FreeSpace;
 use crate::sync::Syncer;
 
@@ -39,13 +37,15 @@ use crate::sync::Syncer;
 /// disk would not be faster.
 const GROUP_BYTES_MAX: usize = 32 << 20;
 /// Most bytes of background writes in one turn at the disk. A hard disk takes twice as long to write them as to sync.
-const TURN_BYTES_MAX: usize = 8 << 20;
+pub(super) const TURN_BYTES_MAX: usize = 8 << 20;
 /// Most concurrent removals of chunks. Each removal keeps the segment files of its chunks open.
 const REMOVAL_THREADS: usize = 4;
+/// The smallest size at which segments are sealed on a small file system without holes.
+const SEGMENT_BYTES_MIN: u64 = 8 << 20;
 
 /// Work for the appender thread. Jobs for the same chunk run in the order in which they were queued.
 #[derive(Debug)]
-enum Job {
+pub(super) enum Job {
     Write(WriteJob),
     /// A write that returns from the check whether its piece is already on the disk.
     Checked(ChunkToken, VerifiedPiece, WriteStep),
@@ -54,6 +54,12 @@ enum Job {
     Remove(RemoveJob),
     /// A removal that returns from its thread pool, having erased its records or failed.
     Removed(RemoveJob, Removal),
+    /// Seals the open segment if it is among these, which the compactor is about to remove.
+    Seal(Vec<SegmentNumber>, Sender<()>),
+    /// Moves pieces to the open segment for the compactor, and tells it whether all have moved.
+    Move(Vec<ChunkLocation>, Sender<bool>),
+    /// A move that returns from its thread pool, with its pieces and a turn at the disk unless a read has failed.
+    MoveRead(Vec<ChunkLocation>, Option<(Vec<VerifiedPiece>, DiskTurn)>, Sender<bool>),
     /// Asks the appender thread to release its memory, because the engine has become idle.
     Idle,
 }
@@ -82,7 +88,7 @@ pub(crate) struct ChunkAppender {
     queue: Mutex<Queue>,
     wake: Condvar,
     queue_bytes_max: usize,
-    segment_bytes_max: u64,
+    pub(super) segment_bytes_max: u64,
     pub(super) files: Arc<SegmentFiles>,
     pub(super) rows: Arc<RowStore>,
     pub(super) space: Arc<FreeSpace>,
@@ -95,19 +101,6 @@ pub(crate) struct ChunkAppender {
     pub(super) completions: Arc<dyn Completions>,
     pub(super) disk: Disk,
     pub(crate) changes: IndexChanges,
-}
-
-/// Chunks that are written and not synced yet.
-#[derive(Default)]
-struct Group {
-    written: Vec<ChunkLocation>,
-    tokens: Vec<ChunkToken>,
-    /// The chunks of this unsynced group. The index lacks them yet, so another job for one of them syncs the group
-    /// first.
-    places: HashSet<ChunkPlace>,
-    /// The turn at the disk that each `DiskClass` holds until the group's sync has ended.
-    turns: [Option<DiskTurn>; 2],
-    bytes: usize,
 }
 
 impl ChunkAppender {
@@ -124,12 +117,18 @@ impl ChunkAppender {
             read_threads,
             ..options.clone()
         };
+        // Without holes, the compactor must find room for a segment's pieces within the reserve.
+        let reserve = space
+            .disk_bytes()
+            .filter(|_| !options.has_holes)
+            .map(|disk| disk.reserve);
+        let rewritable_bytes = reserve.map_or(u64::MAX, |bytes| SEGMENT_BYTES_MIN.max(bytes / 2));
         Self {
             queue: Mutex::default(),
             wake: Condvar::new(),
             changes: IndexChanges::default(),
             queue_bytes_max: options.chunk_queue_bytes_max,
-            segment_bytes_max: options.segment_bytes_max,
+            segment_bytes_max: options.segment_bytes_max.min(rewritable_bytes),
             on_idle: options.on_idle,
             checks: ReadPool::new("store-check", options),
             removals: ReadPool::new("store-remove", &with_threads(REMOVAL_THREADS)),
@@ -141,6 +140,10 @@ impl ChunkAppender {
             completions,
             disk,
         }
+    }
+
+    pub(crate) fn waste(&self) -> &Waste {
+        &self.files.waste
     }
 
     /// Queues a chunk write without waiting for the disk. If the queue is full, the write completes with `Overloaded`.
@@ -162,7 +165,7 @@ impl ChunkAppender {
         self.push_job(Job::Remove(job));
     }
 
-    fn push_job(&self, job: Job) {
+    pub(super) fn push_job(&self, job: Job) {
         let mut queue = self.queue.lock();
         queue.worked = true;
         queue.jobs.push_back(job);
@@ -235,7 +238,8 @@ impl ChunkAppender {
         let chunks = match &job {
             Job::Write(job) => vec![(job.header.partition, job.header.id)],
             Job::Remove(job) => job.chunks(),
-            Job::Checked(..) | Job::Granted(..) | Job::Removed(..) | Job::Idle => Vec::new(),
+            Job::Move(entries, _) => chunks_of(entries),
+            _ => Vec::new(),
         };
         let Some(job) = order.admit(job, &chunks) else {
             return Ok(());
@@ -282,6 +286,24 @@ impl ChunkAppender {
                 }
                 order.end(&job.chunks())
             }
+            Job::Seal(segments, done) => {
+                if (tail.open.as_ref()).is_some_and(|open| segments.contains(&open.identity.number)) {
+                    self.finish(tail, group).and_then(|()| self.seal(tail))?;
+                }
+                let _ = done.send(());
+                return Ok(());
+            }
+            Job::Move(entries, done) => {
+                order.begin(&chunks);
+                self.begin_move(entries, done);
+                return Ok(());
+            }
+            Job::MoveRead(entries, read, done) => {
+                self.finish(tail, group)?;
+                let moved = read.map(|(pieces, turn)| self.append_moved(tail, pieces, turn));
+                let _ = done.send(moved.transpose()? == Some(true));
+                order.end(&chunks_of(&entries))
+            }
             Job::Idle => {
                 self.finish(tail, group)?;
                 tail.buffer.give_back();
@@ -295,6 +317,16 @@ impl ChunkAppender {
         released
             .into_iter()
             .try_for_each(|job| self.do_job(tail, group, order, job))
+    }
+
+    fn begin_move(self: &Arc<Self>, entries: Vec<ChunkLocation>, done: Sender<bool>) {
+        let appender = Arc::clone(self);
+        self.removals.submit(DiskClass::Background, move |admitted| {
+            let pieces = admitted.and_then(|()| unless_panicked(|| appender.read_for_move(&entries))?);
+            let enter = || appender.disk.queue.enter(DiskClass::Background, Lane::Write);
+            let read = pieces.ok().map(|pieces| (pieces, enter()));
+            appender.push_job(Job::MoveRead(entries, read, done));
+        });
     }
 
     /// Appends a piece that the cached index shows to be absent. Any other piece is first looked up on a thread pool.
@@ -391,7 +423,7 @@ impl ChunkAppender {
     }
 
     /// Stops counting a chunk's bytes against the queue's limit.
-    fn release(&self, token: ChunkToken, bytes: usize) {
+    pub(super) fn release(&self, token: ChunkToken, bytes: usize) {
         self.queue.lock().bytes[token.class() as usize] -= bytes;
     }
 
@@ -409,161 +441,8 @@ impl ChunkAppender {
         queue.sleeping = false;
         Some((std::mem::take(&mut queue.jobs), std::mem::take(&mut queue.refused)))
     }
-
-    /// Appends a piece's record to the open segment, without a sync. On failure, reports the error and leaves no
-    /// record.
-    fn append(
-        &self,
-        tail: &mut Tail,
-        group: &mut Group,
-        token: ChunkToken,
-        piece: VerifiedPiece,
-    ) -> Result<(), StoreFailure> {
-        self.release(token, piece.body.bytes.len());
-        if self.space.is_full() {
-            self.completions.chunk_written(token, Err(ChunkWriteError::DiskFull));
-            return Ok(());
-        }
-        match self.write_record(tail, group, piece) {
-            Ok(location) => {
-                self.space.wrote(location.body_bytes().into());
-                group.bytes += location.body_bytes() as usize;
-                group.places.insert((location.header.partition, location.header.id));
-                group.tokens.push(token);
-                group.written.push(location);
-                Ok(())
-            }
-            Err(AppendError::Refused(error)) => {
-                self.completions.chunk_written(token, Err(error));
-                Ok(())
-            }
-            Err(AppendError::Failed(failure)) => Err(failure),
-        }
-    }
-
-    fn write_record(
-        &self,
-        tail: &mut Tail,
-        group: &mut Group,
-        piece: VerifiedPiece,
-    ) -> Result<ChunkLocation, AppendError> {
-        let VerifiedPiece {
-            header, body, blocks, ..
-        } = piece;
-        if body.piece != Piece::Copy {
-            // Raises the store's format before the first fragment is written, so that an earlier release refuses the
-            // store instead of cutting the record off (rule E10).
-            self.syncer
-                .raise_format(StoreFormat::Fragments)
-                .map_err(AppendError::Failed)?;
-        }
-        let header_bytes = piece_body_offset(&header.owner, body.piece, header.length);
-        let record_bytes = (header_bytes + body.bytes.len()) as u64;
-        if let Some(open) = &tail.open
-            && open.end + record_bytes > self.segment_bytes_max
-            && open.end > SEGMENT_HEADER_BYTES
-        {
-            self.finish(tail, group).map_err(AppendError::Failed)?;
-            self.seal(tail).map_err(AppendError::Failed)?;
-        }
-        let _call = self.disk.watchdog.begin("writing a chunk");
-        if tail.open.is_none() {
-            tail.create(&self.disk, &self.files).map_err(refused)?;
-        }
-        let Some(open) = &mut tail.open else {
-            return Err(AppendError::Refused(ChunkWriteError::Io));
-        };
-        if group.written.is_empty() {
-            let failed = |error| AppendError::Failed(StoreFailure::of_io("appending to a segment", &error));
-            open.check_intact(&self.files).map_err(failed)?;
-        }
-        let location = ChunkLocation {
-            segment: open.identity.number,
-            offset: open.end,
-            // The conversion cannot fail: a header has at most `HEADER_BYTES_MAX` bytes.
-            header_bytes: u32::try_from(header_bytes).unwrap_or(u32::MAX),
-            header,
-            piece: body.piece,
-            digest: body.checksums.of_chunk.digest(),
-            blocks,
-        };
-        match open.write(&mut tail.buffer, &location, &body) {
-            Ok(()) => {
-                open.end = location.end();
-                Ok(location)
-            }
-            Err(error) => {
-                // A failed truncation is harmless, because the next record overwrites the incomplete one. Truncating
-                // only frees the space earlier.
-                if let Err(error) = open.file.set_len(open.end) {
-                    debug!(%error, "an incomplete record keeps its space until it is overwritten");
-                }
-                Err(refused(error))
-            }
-        }
-    }
-
-    /// Syncs a group of written chunks, adds them to the index, and reports them as durable.
-    fn finish(&self, tail: &mut Tail, group: &mut Group) -> Result<(), StoreFailure> {
-        let group = std::mem::take(group);
-        let Some(last) = group.written.last() else {
-            return Ok(());
-        };
-        if let Some(open) = &tail.open {
-            let path = self.files.path(open.identity.number);
-            let synced = self.disk.sync_data(WhichSync::SegmentData, &path, &open.file);
-            synced.map_err(|error| StoreFailure::of_io("syncing a segment", &error))?;
-        }
-        drop(group.turns);
-        self.rows.wait_for_merge()?;
-        let extent = index::extent(last.segment, last.body_end());
-        self.rows.commit(group.written.iter().map(entry).chain([extent]))?;
-        self.rows.rotate_full();
-        self.syncer.wrote_unsynced();
-        for (token, location) in group.tokens.into_iter().zip(group.written) {
-            self.changes.record(token, &[location]);
-            // Once any part of the store has failed, no chunk may be reported as durable.
-            if self.syncer.has_failed() {
-                return Ok(());
-            }
-            self.completions.chunk_written(token, Ok(()));
-        }
-        Ok(())
-    }
-
-    /// Seals the open segment: marks it as full and completely indexed. The row store already has all its entries.
-    fn seal(&self, tail: &mut Tail) -> Result<(), StoreFailure> {
-        if let Some(open) = tail.open.take() {
-            self.rows.commit([seal(open.identity.number)])?;
-        }
-        Ok(())
-    }
 }
 
-enum AppendError {
-    /// This chunk was not written. The next one may succeed.
-    Refused(ChunkWriteError),
-    /// The disk has failed, and the store must stop.
-    Failed(StoreFailure),
-}
-
-fn refused(error: io::Error) -> AppendError {
-    warn!(%error, "a chunk could not be written");
-    AppendError::Refused(match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ChunkWriteError::DiskFull,
-        _ => ChunkWriteError::Io,
-    })
-}
-
-pub(super) fn entry(location: &ChunkLocation) -> Change {
-    let key = index::entry_key(location.id());
-    (
-        KeyspaceId::Chunks,
-        key,
-        Some(Bytes::from(index::encode_entry(location))),
-    )
-}
-
-pub(super) fn seal(number: SegmentNumber) -> Change {
-    (KeyspaceId::Chunks, index::seal_key(number), Some(Bytes::new()))
+fn chunks_of(entries: &[ChunkLocation]) -> Vec<ChunkPlace> {
+    Vec::from_iter(entries.iter().map(|entry| (entry.header.partition, entry.header.id)))
 }

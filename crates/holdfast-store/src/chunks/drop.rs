@@ -12,6 +12,7 @@ use holdfast_core::types::storage::{ChunkWriteError, Visit};
 use tracing::warn;
 
 use super::append::ChunkAppender;
+use super::compact::segments_of;
 use super::remove::{FoundPiece, Removal, make_holes, sync_holes};
 use super::{ChunkLocation, SegmentFiles, index, read};
 use crate::completions::StoreFailure;
@@ -32,7 +33,8 @@ impl ChunkAppender {
         if !self.syncer.sync_and_wait() {
             return Ok(Removal::Refused(ChunkWriteError::Io));
         }
-        free_records(&self.disk, &self.files, &locations).map(Removal::Done)
+        let markers = free_records(&self.disk, &self.files, &locations)?;
+        Ok(Removal::Done(markers, segments_of(locations.into_iter())))
     }
 }
 

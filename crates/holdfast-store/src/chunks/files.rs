@@ -13,6 +13,7 @@ use super::SegmentNumber;
 use super::record::SEGMENT_HEADER_BYTES;
 use super::remove::ChunksBeingRemoved;
 use super::segment_sums::SegmentSums;
+use super::waste::Waste;
 use crate::watchdog::Watchdog;
 
 /// Most segment files that stay open. At the default size they hold 64 GiB of chunks, and use far fewer than the 1,024
@@ -33,6 +34,7 @@ pub(crate) struct SegmentFiles {
     /// Chunks whose records are already removed, although the index may still have them.
     pub(super) being_removed: ChunksBeingRemoved,
     pub(super) sums: SegmentSums,
+    pub(crate) waste: Waste,
     /// The segment and offset of each record that the scrub has just reported as suspect. The scrub finds many days'
     /// bad sectors within minutes, so failed reads of these records must not count as signs of a dying disk (rule K3).
     /// Each such segment has already counted once.
@@ -50,6 +52,7 @@ impl SegmentFiles {
             open: Mutex::default(),
             being_removed: ChunksBeingRemoved::default(),
             sums: SegmentSums::default(),
+            waste: Waste::default(),
             suspects: Mutex::default(),
             short: Mutex::default(),
             watchdog,
@@ -120,9 +123,14 @@ impl SegmentFiles {
             return;
         };
         if file.metadata().is_ok_and(|opened| self.has_lost_name(number, &opened)) {
-            // The file outlives the lock, because closing may wait for the file system.
-            self.open.lock().files.remove(&number);
+            self.close(number);
         }
+    }
+
+    pub(super) fn close(&self, number: SegmentNumber) {
+        // The file outlives the lock, because closing may wait for the file system.
+        let closed = self.open.lock().files.remove(&number);
+        drop(closed);
     }
 
     /// Keeps a segment open. If there are too many, the least recently used one is closed.

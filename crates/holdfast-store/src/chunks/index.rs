@@ -149,10 +149,17 @@ pub(crate) fn sealed_segment(key: &[u8]) -> Option<SegmentNumber> {
     }
 }
 
+pub(super) fn extent_key(segment: SegmentNumber) -> Vec<u8> {
+    [&[KIND_EXTENT][..], &segment.0.to_be_bytes()].concat()
+}
+
 /// The row that records a segment's extent: the offset at which its last record ends.
 pub(super) fn extent(segment: SegmentNumber, end: u64) -> Change {
-    let key = [&[KIND_EXTENT][..], &segment.0.to_be_bytes()].concat();
-    (KeyspaceId::Chunks, key, Some(end.to_le_bytes().to_vec().into()))
+    (
+        KeyspaceId::Chunks,
+        extent_key(segment),
+        Some(end.to_le_bytes().to_vec().into()),
+    )
 }
 
 /// The range `from <= key < to` of the rows that record the segments' lengths.

@@ -20,14 +20,16 @@
 //!
 //! A new segment is created, and its directory synced, before its first record is reported.
 //! The store has the format of fragments before the first one is appended (rule E10).
-//! Removals have an order of their own ([`remove`]).
+//! Removals have an order of their own ([`remove`]), and so has the removal of whole segments ([`compact`]).
 
 mod admission;
 mod append;
 mod changes;
+mod compact;
 mod direct;
 mod drop;
 mod files;
+mod group;
 pub(crate) mod index;
 mod open_segment;
 mod order;
@@ -39,6 +41,7 @@ mod scrub;
 mod segment_sums;
 mod stock;
 mod unindexed;
+mod waste;
 mod write;
 
 pub use admission::RANGE_BYTES;

@@ -17,8 +17,8 @@ use std::io;
 
 use tracing::{info, warn};
 
-use super::append::{entry, seal};
 use super::drop::Drops;
+use super::group::{entry, seal};
 use super::open_segment::{Tail, reopen};
 use super::record::{
     SEGMENT_HEADER_BYTES, SegmentIdentity, identity_of_first_record, read_record, read_record_of, segment_identity,

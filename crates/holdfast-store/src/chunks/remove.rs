@@ -3,7 +3,7 @@
 //! These are the steps, with what a crash leaves:
 //!
 //! 1. The record becomes a hole, including its header. If the file system does not support holes,
-//!    the header is overwritten and the space stays in use. *Crash: the index entry leads to
+//!    the header is overwritten, and `compact.rs` frees the space. *Crash: the index entry leads to
 //!    nothing. The removal was not reported, so it is requested again.*
 //! 2. A sync makes that durable. Without it, a start could find the record in an unsealed segment
 //!    after its entry is gone, and restore the chunk.
@@ -16,15 +16,12 @@
 //!
 //! Between steps 1 and 3, a read finds an entry without its chunk. [`ChunksBeingRemoved`] shows
 //! that this is not damage.
-//!
-//! **Weak**: a segment without any chunks stays as an empty file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::types::disk_class::DiskClass;
 use holdfast_core::types::erasure::{Piece, PieceId};
@@ -35,6 +32,7 @@ use rustix::io::Errno;
 use tracing::warn;
 
 use super::append::ChunkAppender;
+use super::compact::segments_of;
 use super::order::ChunkPlace;
 use super::record::read_record_of;
 use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber, index, read};
@@ -72,8 +70,8 @@ pub(crate) enum RemovalTarget {
 /// The outcome of erasing a removal's records from their segments (steps 1 and 2).
 #[derive(Debug)]
 pub(super) enum Removal {
-    /// The records are durably erased. Holds the changes that remove their rows from the index.
-    Done(Vec<Change>),
+    /// The records are durably erased. Holds the changes that remove their rows from the index, and their segments.
+    Done(Vec<Change>, BTreeSet<SegmentNumber>),
     /// The removal failed, perhaps after erasing some records. The caller retries it.
     Refused(ChunkWriteError),
     Failed(StoreFailure),
@@ -97,8 +95,6 @@ impl FoundPiece {
 #[derive(Debug, Default)]
 pub(crate) struct ChunksBeingRemoved {
     targets: Mutex<BTreeSet<RemovalTarget>>,
-    /// Whether the warning that the file system cannot punch holes has been logged.
-    warned: AtomicBool,
 }
 
 impl ChunksBeingRemoved {
@@ -118,7 +114,7 @@ impl ChunkAppender {
         let removal = found.and_then(|found| {
             let locations: Option<Vec<_>> = found.iter().map(|piece| piece.location.clone()).collect();
             let removal = self.remove_found(targets, found)?;
-            if let (Removal::Done(_), Some(mut locations)) = (&removal, locations) {
+            if let (Removal::Done(..), Some(mut locations)) = (&removal, locations) {
                 // Removes duplicates, because a removal may name a chunk twice.
                 locations.sort_by_key(ChunkLocation::id);
                 locations.dedup();
@@ -137,9 +133,12 @@ impl ChunkAppender {
             return Ok(self.drop_pieces(found).unwrap_or_else(Removal::Failed));
         }
         let locations = found.iter().filter_map(|piece| piece.location.as_ref());
-        let segments = make_holes(&self.disk, &self.files, locations)?;
+        let segments = make_holes(&self.disk, &self.files, locations.clone())?;
         Ok(match sync_holes(&self.disk, &self.files, &segments) {
-            Ok(()) => Removal::Done(found.iter().map(FoundPiece::entry_removal).collect()),
+            Ok(()) => Removal::Done(
+                found.iter().map(FoundPiece::entry_removal).collect(),
+                segments_of(locations),
+            ),
             Err(failure) => Removal::Failed(failure),
         })
     }
@@ -151,7 +150,7 @@ impl ChunkAppender {
         removal: Removal,
     ) -> Result<Result<(), ChunkWriteError>, StoreFailure> {
         let outcome = match removal {
-            Removal::Done(entries) => self.forget(entries).map(Ok),
+            Removal::Done(entries, segments) => self.forget(entries).map(|()| self.files.waste.note(segments)).map(Ok),
             Removal::Refused(error) => Ok(Err(error)),
             Removal::Failed(failure) => Err(failure),
         };
@@ -248,19 +247,17 @@ pub(super) fn make_holes<'a>(
 fn make_hole(files: &SegmentFiles, file: &File, location: &ChunkLocation) -> io::Result<()> {
     let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
     let length = location.end() - location.offset;
-    let Err(error) = rustix::fs::fallocate(file, flags, location.offset, length) else {
-        return Ok(());
-    };
-    // Reports a full disk, so that the removal is retried and the space is not lost for good. Punching a hole can split
-    // an extent, which a full file system may refuse.
-    if matches!(error, Errno::NOSPC | Errno::DQUOT) {
-        return Err(error.into());
-    }
-    if !files.being_removed.warned.swap(true, Ordering::Relaxed) {
-        warn!(
-            %error,
-            "this file system does not support holes, so deleted objects do not free their space: use ext4, XFS or btrfs"
-        );
+    let punched = (files.waste.has_holes()).then(|| rustix::fs::fallocate(file, flags, location.offset, length));
+    match punched {
+        Some(Ok(())) => return Ok(()),
+        // Reports a full disk, so that the removal is retried and the space is not lost for good. Punching a hole can
+        // split an extent, which a full file system may refuse.
+        Some(Err(error @ (Errno::NOSPC | Errno::DQUOT))) => return Err(error.into()),
+        Some(Err(error)) => {
+            warn!(%error, "a hole could not be punched, so space is now freed by rewriting segments");
+            files.waste.do_without_holes();
+        }
+        None => {}
     }
     file.write_all_at(&[0; ALIGNMENT as usize], location.offset)
 }

@@ -61,6 +61,11 @@ impl SegmentSums {
         }
     }
 
+    /// Keeps the scrub from reading a segment that is removed.
+    pub(super) fn forget(&self, number: SegmentNumber) {
+        self.state.lock().sums.remove(&number);
+    }
+
     pub(super) fn of(&self, number: SegmentNumber) -> SegmentSum {
         self.state.lock().sums.get(&number).copied().unwrap_or_default()
     }

@@ -46,10 +46,11 @@ pub(crate) struct DiskTurn {
 }
 
 impl DiskQueue {
-    pub(crate) fn new() -> Arc<Self> {
+    /// Only a disk that may sleep has a `spin_up_time`.
+    pub(crate) fn new(spin_up_time: Option<Duration>) -> Arc<Self> {
         Arc::new(Self {
             opened: Instant::now(),
-            share: Mutex::default(),
+            share: Mutex::new(DiskShare::new(spin_up_time)),
             lanes: Default::default(),
             changed: Condvar::new(),
         })
@@ -90,6 +91,17 @@ impl DiskQueue {
     /// For how long background work has been held back for clients, since the store was opened.
     pub(crate) fn yielded(&self) -> Duration {
         self.share.lock().yielded
+    }
+
+    /// When the last access has ended, on the queue's own clock. `None` while one runs.
+    pub(crate) fn idle_since(&self) -> Option<Duration> {
+        self.share.lock().idle_since()
+    }
+
+    /// The part of a running wait that counts as a stall. The time in which the disk may spin up does not (rule K8).
+    pub(crate) fn stall_in(&self, wait: Duration) -> Duration {
+        let awake_from = self.share.lock().awake_from;
+        awake_from.map_or(wait, |from| wait.min(self.opened.elapsed().saturating_sub(from)))
     }
 
     /// How long the disk has been working on the oldest background read. Its time in the queue does not count.

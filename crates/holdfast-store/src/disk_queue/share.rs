@@ -93,9 +93,25 @@ pub(super) struct DiskShare {
     anticipated_until: Duration,
     pub(super) yielded: Duration,
     pub(super) is_stopped: bool,
+    /// The time that a sleeping disk may take to spin up. A disk may be asleep once it has been idle for as long.
+    spin_up_time: Option<Duration>,
+    last_end: Duration,
+    /// When the disk must have spun up, after the last access that may have woken it.
+    pub(super) awake_from: Option<Duration>,
 }
 
 impl DiskShare {
+    pub(super) fn new(spin_up_time: Option<Duration>) -> Self {
+        Self {
+            spin_up_time,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn idle_since(&self) -> Option<Duration> {
+        self.running.is_empty().then_some(self.last_end)
+    }
+
     /// Tries to begin a disk access for a background lane, or for a client if `lane` is `None`. On `None` the caller
     /// must retry until it succeeds.
     pub(super) fn try_begin(&mut self, now: Duration, lane: Option<Lane>) -> Option<AccessId> {
@@ -113,6 +129,11 @@ impl DiskShare {
             state.running_count += 1;
             self.prepaid += prepaid;
             self.balance_us -= micros(prepaid);
+        }
+        if let Some((spin_up_time, idle_since)) = self.spin_up_time.zip(self.idle_since())
+            && now >= idle_since + spin_up_time
+        {
+            self.awake_from = Some(now + spin_up_time);
         }
         self.last_id = id;
         self.running.push_back(Access {
@@ -132,6 +153,7 @@ impl DiskShare {
         let Some(access) = index.ok().and_then(|index| self.running.remove(index)) else {
             return;
         };
+        self.last_end = now;
         let took = now.saturating_sub(access.begun);
         // Charges an access at most its own duration, so that a cached read does not pay for the access that occupies
         // the disk's arm.

@@ -117,3 +117,22 @@ fn a_read_that_is_held_back_is_no_slow_read_and_passes_a_client_that_hangs() {
     assert!(share.try_begin(at(63), Some(Lane::Read)).is_some());
     assert_eq!((share.oldest_in(Lane::Read), share.yielded), (Some(at(63)), at(3)));
 }
+
+#[test]
+fn only_the_first_access_after_a_pause_may_wake_the_disk() {
+    let seconds = Duration::from_secs;
+    let mut share = DiskShare::new(Some(seconds(30)));
+    for (begun_s, ended_s, awake_from_s) in [
+        (5, 6, None),
+        (40, 55, Some(70)),
+        (60, 100, Some(70)),
+        (130, 131, Some(160)),
+    ] {
+        let access = share.try_begin(seconds(begun_s), None).expect("a client never waits");
+        assert_eq!(
+            (share.awake_from, share.idle_since()),
+            (awake_from_s.map(seconds), None)
+        );
+        share.end(seconds(ended_s), access);
+    }
+}

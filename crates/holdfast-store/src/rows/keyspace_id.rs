@@ -67,7 +67,7 @@ impl KeyspaceId {
     pub(super) fn all_sized(options: &Options, directory: &Path) -> [u64; Self::COUNT] {
         // Caps each memtable by the disk's reserve, because it becomes a file, and even a small, full disk must have
         // room to rewrite that file.
-        let bytes_max = DiskBytes::of(directory).map_or(u64::MAX, |disk| (disk.reserve() / 4).max(1 << 20));
+        let bytes_max = DiskBytes::of(directory).map_or(u64::MAX, |disk| (disk.reserve / 4).max(1 << 20));
         let mut sizes = [0; Self::COUNT];
         for id in Self::all() {
             sizes[id.index()] = keyspaces::memtable_bytes_max(id, options).min(bytes_max);

@@ -11,12 +11,14 @@
 //! - `no_sync`: what `unsafe_no_sync` omits
 //! - `idle`: memory that threads return when the engine becomes idle
 //! - `remove`: removed chunks free their space and do not return
+//! - `compaction`: empty segments go, and mostly dead ones are rewritten without holes
 //! - `scrub`: what a scrub reads, and which pieces it suspects
 //! - `old_copy`: rows go aside and pieces stay, also after a crash
 //! - `metadata`: rows on another device, their moves, and devices that do not match
 //! - `open`: data directories that cannot be used, and the errors for them
 
 mod cached_reads;
+mod compaction;
 mod damage;
 mod damaged_files;
 mod fragments;

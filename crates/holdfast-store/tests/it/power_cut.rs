@@ -298,7 +298,7 @@ impl Completions for Listener {
 
 /// What a power cut would leave.
 #[derive(Default)]
-struct Shadow(Mutex<State>);
+pub struct Shadow(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -319,13 +319,17 @@ enum Node {
 
 impl Shadow {
     /// A shadow of a disk on which everything is durable.
-    fn of(disk: &Path) -> Self {
+    pub fn of(disk: &Path) -> Self {
         let mut state = State {
             disk: disk.to_path_buf(),
             ..State::default()
         };
         state.adopt(disk);
         Self(Mutex::new(state))
+    }
+
+    pub fn cut(&self, target: &Path, torn: bool, dice: &mut Dice) {
+        self.0.lock().expect("unpoisoned").cut(target, torn, dice);
     }
 }
 
@@ -426,6 +430,10 @@ impl Observer for Shadow {
         let mut state = self.0.lock().expect("unpoisoned");
         let node = state.names.remove(from).expect("made before");
         state.names.insert(to.to_path_buf(), node);
+    }
+
+    fn removed(&self, path: &Path) {
+        self.0.lock().expect("unpoisoned").names.remove(path);
     }
 
     fn sync_begins(&self, path: &Path) {

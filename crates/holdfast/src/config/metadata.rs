@@ -27,6 +27,20 @@ pub fn place(setting: Option<&Path>, directories: &[PathBuf]) -> Result<Option<M
     Ok(Some(MetadataPlace::Device(path.components().collect())))
 }
 
+/// Refuses `--let-disks-sleep` without a metadata device, because the hourly write of the trusted time and the comparisons
+/// of records would wake every disk (rule K8).
+pub fn lets_disks_sleep(setting: Option<bool>, place: Option<&MetadataPlace>) -> Result<bool, Failure> {
+    match (setting, place) {
+        (Some(true), Some(MetadataPlace::Device(_))) => Ok(true),
+        (Some(true), _) => Err(Failure::usage(
+            "--let-disks-sleep needs --metadata: a disk that holds metadata is written every hour, and cannot sleep",
+            "add --metadata with a directory on flash. A single disk needs it too, and the system's SSD will do. Losing \
+             that directory loses this machine's objects, so mirror it or keep a backup",
+        )),
+        _ => Ok(false),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

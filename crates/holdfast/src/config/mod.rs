@@ -10,6 +10,7 @@ pub mod environment;
 mod file;
 pub mod host_names;
 mod metadata;
+mod precedence;
 pub mod probe;
 mod provisioning;
 mod resolve;
@@ -72,6 +73,12 @@ pub struct ServerConfig {
     pub directories: Vec<PathBuf>,
     /// The setting `--metadata`: where the stores of all data directories keep their rows (rule K7).
     pub metadata: Option<MetadataPlace>,
+    /// Whether idle data disks are left alone, so that they can spin down (rule K8).
+    pub lets_disks_sleep: bool,
+    /// The space that new data must leave free on each data disk. `None` means the default for the disk's size.
+    pub reserve_bytes: Option<u64>,
+    /// Whether a clock that is far ahead of the stored time counts as right (rule J2).
+    pub trusts_clock: bool,
     /// This worker's position among its launcher's disks. `None` unless a launcher has started this node.
     pub worker: Option<DiskPosition>,
     /// Whether several data directories may share a disk, which rule K1 forbids by default.

@@ -74,9 +74,13 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
     let bootstrap = bootstrap_mode(&settings, &node_advertise)?;
     check_reachable(&bootstrap, node_bind, &settings)?;
     let hostname = hostname();
+    let metadata = metadata::place(settings.metadata.as_deref(), &directories)?;
     let config = ServerConfig {
         data: directories[0].clone(),
-        metadata: metadata::place(settings.metadata.as_deref(), &directories)?,
+        lets_disks_sleep: metadata::lets_disks_sleep(settings.let_disks_sleep, metadata.as_ref())?,
+        metadata,
+        reserve_bytes: reserve_bytes(&settings)?,
+        trusts_clock: settings.trust_clock == Some(true),
         is_witness: is_witness(&settings, &directories)?,
         directories,
         worker: None,
@@ -167,6 +171,18 @@ fn is_witness(settings: &NodeSettings, directories: &[PathBuf]) -> Result<bool, 
             "give --data one directory, or leave --witness out",
         )),
         (witness, _) => Ok(witness == Some(true)),
+    }
+}
+
+fn reserve_bytes(settings: &NodeSettings) -> Result<Option<u64>, Failure> {
+    // The store must be able to flush its largest memtables.
+    const BYTES_MIN: u64 = 64 << 20;
+    match settings.reserve.map(|reserve| reserve.0) {
+        Some(..BYTES_MIN) => Err(Failure::usage(
+            "--reserve is too small: a full disk could not even record a deletion",
+            "set it to 64MiB or more",
+        )),
+        bytes => Ok(bytes),
     }
 }
 

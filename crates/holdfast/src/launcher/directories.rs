@@ -578,7 +578,7 @@ mod tests {
             std::fs::create_dir_all(path.join(name)).expect("makes");
             inspect(&path).content
         };
-        for name in ["lost+found", ".snapshot", ".zfs", "@eaDir"] {
+        for name in ["lost+found", ".snapshot", ".zfs", "@eaDir", "@Recently-Snapshot"] {
             assert_eq!(with(name), DiskContent::Empty, "{name}");
         }
         assert_eq!(with("identity.joining"), DiskContent::Founding);

@@ -86,6 +86,17 @@ pub fn text(config: &ServerConfig) -> String {
     let mut lines: Vec<(&str, String)> = directories.map(|path| ("data", path.display().to_string())).collect();
     let device = metadata::directory(config).map_or("off".to_owned(), |path| path.display().to_string());
     lines.extend(config.metadata.is_some().then_some(("metadata", device)));
+    lines.extend(config.reserve_bytes.map(|reserve| ("reserve", bytes(reserve))));
+    let switches = [
+        ("let_disks_sleep", config.lets_disks_sleep),
+        ("trust_clock", config.trusts_clock),
+    ];
+    lines.extend(
+        switches
+            .into_iter()
+            .filter(|(_, is_on)| *is_on)
+            .map(|(name, _)| (name, true.to_string())),
+    );
     lines.extend([
         ("name", config.name.clone()),
         ("zone", config.zone.clone()),

@@ -44,18 +44,22 @@ const KNOWN_NAMES: [&str; 10] = [
     WRAPPED_KEYS_FILE,
 ];
 
-/// What file systems and storage appliances put into the root of a volume, apart from names that begin with a dot.
+/// What file systems and storage appliances put into the root of a volume, apart from names with [`VOLUME_SIGNS`].
 const VOLUME_NAMES: [&str; 9] = [
     "lost+found",
     "aquota.user",
     "aquota.group",
-    "~snapshot",
-    "#snapshot",
-    "#recycle",
-    "@eaDir",
-    "$RECYCLE.BIN",
     "System Volume Information",
+    "Network Trash Folder",
+    "Temporary Items",
+    "TheVolumeSettingsFolder",
+    "Thumbs.db",
+    "desktop.ini",
 ];
+
+/// The signs by which appliances set their own folders apart, as in `@Recently-Snapshot`, `#recycle` or `$RECYCLE.BIN`.
+/// No bucket's name begins with one, so a directory of another store is still refused.
+const VOLUME_SIGNS: [char; 5] = ['.', '@', '#', '~', '$'];
 
 /// The name prefix of former stores, which a release before 0.4.0 or an operator has set aside.
 const SET_ASIDE_PREFIX: &str = "store.";
@@ -262,7 +266,7 @@ pub fn is_known_name(name: &str) -> bool {
 
 /// Whether an empty volume may have this entry, such as `.snapshot` or `.zfs`. A drive that MinIO uses is not empty.
 pub fn belongs_to_volume(name: &str) -> bool {
-    VOLUME_NAMES.contains(&name) || (name.starts_with('.') && name != ".minio.sys")
+    VOLUME_NAMES.contains(&name) || (name.starts_with(VOLUME_SIGNS) && name != ".minio.sys")
 }
 
 fn not_writable(path: &Path, error: &std::io::Error) -> Failure {

@@ -113,6 +113,7 @@ pub fn api_config(
         master_key_file: config.master_key_file.clone(),
         master_key: config.provisioning.encryption_key.clone().map(|(_, key)| key),
         vault: config.vault.clone(),
+        trusts_clock: config.trusts_clock,
         lifecycle_day_ms: config.lifecycle_day_ms,
         usage_day_ms: config.usage_day_ms,
         root_key_id: Some(root_key_id),

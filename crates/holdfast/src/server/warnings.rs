@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use holdfast_node::runtime::GcSettings;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::config::{ServerConfig, probe};
 use crate::server::data_dir::{DataDir, foreign_warning};
@@ -56,9 +56,9 @@ pub fn log_file_systems(config: &ServerConfig, data_dir: &DataDir) {
         warn!("{warning}");
     }
     if data_dir.refuses_holes() {
-        warn!(
+        info!(
             data = %data_dir.path().display(),
-            "this file system does not support holes, so deleted objects do not free their space: use ext4, XFS or btrfs"
+            "this file system does not support holes, so space is freed by rewriting files, which takes longer"
         );
     }
 }

@@ -196,7 +196,7 @@ impl Slot {
         let total = space.f_blocks.saturating_mul(space.f_frsize);
         let used = total.saturating_sub(space.f_bavail.saturating_mul(space.f_frsize));
         // Each spilled byte leaves another one free, because the store has yet to write it.
-        if self.area.usable_bytes(DiskBytes { used, total }) < self.area.bytes.load(Ordering::Relaxed) + 2 * bytes {
+        if self.area.usable_bytes(DiskBytes::new(used, total)) < self.area.bytes.load(Ordering::Relaxed) + 2 * bytes {
             return Err(io::ErrorKind::StorageFull.into());
         }
         for counter in [&self.charged_bytes, &self.area.bytes, &self.area.written_bytes] {
@@ -310,10 +310,7 @@ mod tests {
 
     #[test]
     fn a_witness_spills_nothing_into_the_room_of_its_records() {
-        let disk = DiskBytes {
-            used: 95 << 30,
-            total: 100 << 30,
-        };
+        let disk = DiskBytes::new(95 << 30, 100 << 30);
         let usable = |is_witness: bool| SpillArea::new(PathBuf::new(), move || is_witness).usable_bytes(disk);
         assert_eq!([false, true].map(usable), [4 << 30, 0]);
     }

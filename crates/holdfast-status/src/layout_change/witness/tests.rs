@@ -96,7 +96,7 @@ fn preview(before: &Layout, down: &str, request: Value) -> ChangeResult<ChangePr
         let used = records + (shares.get(&member.id).unwrap_or(&0.0) * PHOTOS.bytes as f64) as u64;
         let total = member.capacity_bytes;
         MemberSpace {
-            disk: Some(DiskBytes { used, total }),
+            disk: Some(DiskBytes::new(used, total)),
             stored_bytes: Some(used),
             is_refilling: false,
             lacks_master_key: member.host == "keyless",

@@ -1,19 +1,18 @@
 //! The storage engine on a real disk: rows in fjall, chunks in segment files, and the threads that
 //! make both durable.
 //!
-//! One thread syncs the journal, one appends chunks, one reclaims deleted rows, a pool reads chunks, and fjall has one that
-//! flushes and compacts. All of them sleep if there is nothing to do. `Storage` methods run on the
-//! caller's thread. None of them waits for a sync or calls back, but reads of rows wait for the disk.
+//! `Storage` methods run on the caller's thread. None of them waits for a sync or calls back, but reads of rows wait for the disk.
 //!
 //! When the last clone is dropped, the engine syncs what was written, completes and reports the
 //! waiting chunk writes, and drops the waiting reads. A killed process does none of this, and still
 //! loses no acknowledged write.
 
+mod threads;
+
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,6 +25,7 @@ use holdfast_core::types::storage::{
 };
 use holdfast_core::wire::load::Load;
 
+use self::threads::Threads;
 use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, RemovalTarget, RemoveJob, SegmentFiles, WriteJob};
 use crate::chunks::{Scrubber, list_chunks};
 use crate::completions::{ChunkSlice, Completions, StoreFailure};
@@ -49,7 +49,6 @@ use crate::read_pool::{ReadPool, unless_panicked};
 use crate::rows::{KeyspaceId, RowStore};
 use crate::space::{DiskBytes, FreeSpace, open_ballast};
 use crate::sync::Syncer;
-use crate::watchdog::WatchdogOwner;
 use crate::write_queue::QueuedChange;
 
 /// The storage engine, which holds the durable state of a node. Clones share that state.
@@ -69,6 +68,7 @@ struct Shared {
     scrubber: Arc<Scrubber>,
     scrubs: ReadPool,
     disk: Disk,
+    gauge: DiskGauge,
     rows_directory: PathBuf,
     completions: Arc<dyn Completions>,
     loss: Arc<LossMarker>,
@@ -115,7 +115,7 @@ impl Engine {
 
     fn assemble(directory: &Path, options: &Options, completions: Arc<dyn Completions>) -> Result<Self, OpenError> {
         let (disk, mut data_dir, watchdog) = open_watched(directory, options, Arc::clone(&completions))?;
-        let ballast = options.ballast.then(|| open_ballast(directory));
+        let ballast = options.ballast.then(|| open_ballast(directory, options.reserve_bytes));
         let loss = LossMarker::open(&disk, directory).map_err(|error| OpenError::from_io(directory, error))?;
         let (has_failed_before, loss) = (loss.is_set(), Arc::new(loss));
         let generation = place_rows(&disk, &mut data_dir, options, &loss)?;
@@ -124,6 +124,9 @@ impl Engine {
         let rows = RowStore::open(&disk, &data_dir.rows(), data_dir.is_new, options, &loss)?;
         let rows = Arc::new(rows.holding(data_dir.share_lock()));
         let files = Arc::new(SegmentFiles::new(data_dir.segments(), disk.watchdog.clone()));
+        if !options.has_holes {
+            files.waste.do_without_holes();
+        }
         if data_dir.is_new {
             require_empty(&data_dir, &rows, &files)?;
         }
@@ -133,7 +136,7 @@ impl Engine {
         // Opening the journal syncs it. Only after that sync may the offsets of dropped pieces be reused.
         let journal = MarkedJournal::open(&disk, &data_dir.rows(), &rows).map_err(of_rows)?;
 
-        let space = free_space(&data_dir, options, Arc::clone(&rows), metadata_ballast);
+        let space = free_space(&disk, &data_dir, options, Arc::clone(&rows), metadata_ballast);
         let space = Arc::new(space.with_ballast(ballast));
         let syncer = Arc::new(Syncer::new(
             options,
@@ -161,6 +164,13 @@ impl Engine {
             Arc::clone(&disk.queue),
         ));
         let shared = Arc::new(Shared {
+            gauge: DiskGauge {
+                rows: Arc::clone(&rows),
+                space: Arc::clone(&space),
+                disk: disk.clone(),
+                segment_bytes: Arc::default(),
+                may_sleep: options.may_sleep,
+            },
             rows,
             space,
             syncer,
@@ -300,10 +310,7 @@ impl Engine {
 
     #[must_use]
     pub fn gauge(&self) -> DiskGauge {
-        DiskGauge {
-            rows: Arc::clone(&self.shared.rows),
-            space: Arc::clone(&self.shared.space),
-        }
+        self.shared.gauge.clone()
     }
 
     /// The engine's counters since the store was opened.
@@ -316,7 +323,7 @@ impl Engine {
             write_stalls: self.shared.rows.stall_count(),
             loads_from_disk: self.shared.loads_from_disk.load(Ordering::Relaxed),
             blocking_reads: self.shared.blocking_reads.load(Ordering::Relaxed),
-            longest_chunk_wait: readers.longest_wait().max(queue.longest_background_read()),
+            longest_chunk_wait: queue.stall_in(readers.longest_wait().max(queue.longest_background_read())),
             background_yielded: queue.yielded(),
             cache_used_bytes: self.shared.rows.cache_bytes().0,
             cache_size_bytes: self.shared.rows.cache_bytes().1,
@@ -332,10 +339,10 @@ impl Engine {
     }
 
     /// How long the oldest running disk operation has taken so far. Zero without [`Options::operation_time_max`].
-    /// It never waits for the disk.
+    /// The time in which a sleeping disk may spin up does not count. It never waits for the disk.
     #[must_use]
     pub fn longest_disk_wait(&self) -> Duration {
-        self.threads.watchdog.0.longest_wait()
+        (self.shared.disk.queue).stall_in(self.threads.watchdog.0.longest_wait())
     }
 
     /// The store's on-disk format, as durably recorded in `FORMAT`.
@@ -398,9 +405,10 @@ impl Engine {
         reclaimer.dead_bytes()
     }
 
-    /// Begins to reclaim the space of all rows that are deleted so far, however few they are.
+    /// Begins to reclaim the space of all rows that are deleted so far, however few they are, and that of dead records.
     pub fn reclaim_space(&self) {
         self.shared.syncer.reclaimer.request();
+        self.shared.appender.waste().request();
     }
 
     /// The disk's used and total bytes, or `None` if the operating system does not report them.
@@ -457,6 +465,7 @@ impl Storage for Engine {
         let is_full = self.shared.space.is_full();
         if is_full {
             self.shared.syncer.reclaimer.wake();
+            self.shared.appender.waste().note_full_disk();
         }
         is_full
     }
@@ -542,57 +551,5 @@ impl Storage for Engine {
         count_max: usize,
     ) -> Result<Vec<StoredChunk>, ReadError> {
         list_chunks(&self.shared.rows, self.format(), partition, after, count_max)
-    }
-}
-
-/// The engine's threads. Dropping this ends them.
-struct Threads {
-    shared: Arc<Shared>,
-    handles: Vec<JoinHandle<()>>,
-    /// The watchdog for hung disk operations. It is dropped after the threads have ended, so that it also watches their
-    /// last sync.
-    watchdog: WatchdogOwner,
-}
-
-impl Threads {
-    fn start(&mut self, journal: MarkedJournal, tail: crate::chunks::Tail, on_idle: fn()) -> std::io::Result<()> {
-        let (syncer, rows) = (Arc::clone(&self.shared.syncer), Arc::clone(&self.shared.rows));
-        self.spawn("store-sync", move || syncer.run(journal, &rows))?;
-        let shared = Arc::clone(&self.shared);
-        self.spawn("store-reclaim", move || {
-            shared
-                .syncer
-                .reclaimer
-                .run(&shared.rows, shared.space.of_rows(), on_idle);
-        })?;
-        let appender = Arc::clone(&self.shared.appender);
-        self.spawn("store-append", move || appender.run(tail))
-    }
-
-    fn spawn(&mut self, name: &str, body: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
-        self.handles.push(thread::Builder::new().name(name.into()).spawn(body)?);
-        Ok(())
-    }
-}
-
-impl Drop for Threads {
-    fn drop(&mut self) {
-        self.shared.disk.queue.stop();
-        self.shared.disk.row_queue.stop();
-        self.shared.scrubs.stop();
-        self.shared.loaders.stop();
-        self.shared.appender.stop();
-        self.shared.reader.pool.stop();
-        self.shared.syncer.stop();
-        let own = thread::current().id();
-        for handle in self.handles.drain(..) {
-            // Does not join the current thread, on which a callback may have dropped the engine's last clone. That
-            // thread ends when the callback returns.
-            if handle.thread().id() == own {
-                continue;
-            }
-            // Ignores a panic of the joined thread, because the engine is closing and can learn nothing from it.
-            let _ = handle.join();
-        }
     }
 }
