@@ -62,7 +62,7 @@ def sleep(options: Options) -> Iterator[Figure]:
             if (shelf.data / "back").read_bytes() != body:
                 raise RuntimeError("the copy differs from its object")
             await_quiet(shelf)
-        yield Figure("findings in the status meanwhile", len(findings), "; ".join(sorted(findings)), bar=0)
+        yield Figure("findings meanwhile that are not green", len(findings), "; ".join(sorted(findings)), bar=0)
 
 
 def await_quiet(shelf: Shelf) -> None:
@@ -86,7 +86,7 @@ def copy(options: Options, servers: Machines, source: Path | str, target: Path |
 
 @contextmanager
 def watching(servers: Machines) -> Iterator[set[str]]:
-    """Polls the workers in turn, and follows the console's stream. Collects the kinds of all findings."""
+    """Polls the workers in turn, and follows the console's stream. Collects the kinds of the findings that are not green."""
     findings: set[str] = set()
     has_ended = threading.Event()
 
@@ -98,7 +98,7 @@ def watching(servers: Machines) -> Iterator[set[str]]:
         worker = 0
         while not has_ended.wait(1):
             worker = (worker + 1) % DISKS
-            findings.update(finding["kind"] for finding in servers.get("/v1/cluster", worker)["findings"])
+            findings.update(one["kind"] for one in servers.get("/v1/cluster", worker)["findings"] if one["level"] != "good")
             for path in WATCHED_PATHS:
                 with HTTP.open(request(worker, path), timeout=60) as answer:
                     answer.read()

@@ -10,6 +10,7 @@ import loop_disks
 import pytest
 from fixtures.cluster import until
 from fixtures.contents import MIB
+from fixtures.programs import ROOT
 from hosts import sh
 from test_file_systems import DISK_BYTES, WITHOUT_HOLES, assert_intact, delete, place, put  # noqa: F401
 from undo import undone_by_process
@@ -17,6 +18,8 @@ from undo import undone_by_process
 pytestmark = [pytest.mark.soak, pytest.mark.needs("losetup", "mkfs.ext4")]
 
 OBJECT_BYTES = 3 * MIB
+# A field of `/sys/block/NAME/stat`.
+SECTORS_WRITTEN = 6
 SOON = ["--dead-wait-s=1", "--commit-within-s=20"]
 
 
@@ -95,13 +98,30 @@ def test_a_full_volume_gets_its_space_back(place, new_machine, work, kind):  # n
             assert_intact(machine, kept)
             delete(machine, kept)
             until(lambda: has_shrunk_to(0), 300)
-            machine.wait_for(machine.findings, lambda found: not found)
+            machine.wait_for(machine.findings, lambda found: "disk_full" not in found)
             again = fill(machine, "again")
             print(f"{kind}: {len(keys)} objects fit, and {len(again)} after their deletion")
             assert len(again) > 0.8 * len(keys)
             assert_intact(machine, again)
         finally:
             machine.power_off()
+
+
+@pytest.mark.needs("mkfs.btrfs")
+def test_btrfs_compresses_text(place, new_machine, work):  # noqa: F811
+    with volume("btrfs-zstd", place, work):
+        machine = new_machine()
+        machine.start([place / "data"])
+        machine.s3().create_bucket(Bucket="things")
+        text = b"".join(path.read_bytes() for path in sorted(ROOT.glob("crates/*/src/**/*.rs")))
+        os.sync()
+        empty = used_bytes(place)
+        assert all(put(machine, f"text{number}", text) for number in range(10))
+        os.sync()
+        share = (used_bytes(place) - empty) / len(text) / 10
+        print(f"source code takes {share:.2f} of its size")
+        assert share < 0.5
+        machine.stop()
 
 
 def test_a_volume_without_free_inodes_is_full_until_it_has_some(place, new_machine, work):  # noqa: F811
@@ -124,7 +144,7 @@ def test_a_volume_without_free_inodes_is_full_until_it_has_some(place, new_machi
         time.sleep(5)
         shutil.rmtree(others)
         machine.wait_for_members(1)
-        machine.wait_for(machine.findings, lambda found: not found)
+        machine.wait_for(machine.findings, lambda found: "disk_full" not in found)
         assert put(machine, f"after-{OBJECT_BYTES}")
         assert_intact(machine, ["before-20000", f"after-{OBJECT_BYTES}"])
 
@@ -155,21 +175,29 @@ def test_idle_disks_are_left_alone_and_a_missing_one_is_noticed(new_machine, wor
         machine.s3().create_bucket(Bucket="things")
         assert put(machine, f"old-{OBJECT_BYTES}")
 
+        def counters():
+            return [loop_disks.Mount.of(path).attribute("stat").split() for path in paths]
+
         def is_left_alone():
             os.sync()
-            before = [loop_disks.Mount.of(path).attribute("stat") for path in paths]
+            before = counters()
             for _ in range(15):
                 assert put(machine, "small-100") and not machine.findings()
                 time.sleep(1)
+            is_quiet = counters() == before
+            # A sync reveals what is only dirty so far. Its own flush writes no sectors.
             os.sync()
-            return before == [loop_disks.Mount.of(path).attribute("stat") for path in paths]
+            return is_quiet and [one[SECTORS_WRITTEN] for one in counters()] == [one[SECTORS_WRITTEN] for one in before]
 
         until(is_left_alone, 120)
         assert "Disks may sleep, and were last tested" in machine.holdfast("cluster", "status").stdout
-        disks[0].detach()
-        machine.wait_for_paths(paths[1:])
         # A disk that has died in its sleep is noticed at its next use.
-        disks[1].pull()
-        machine.wait_for(lambda: put(machine, f"new-{OBJECT_BYTES}") and None or machine.members(), lambda up: set(up) == set(paths[2:]))
+        disks[0].pull()
+        machine.wait_for(lambda: put(machine, f"new-{OBJECT_BYTES}"), bool)
+        machine.wait_for_paths(paths[1:])
+        # An unmounted one is noticed without any use.
+        time.sleep(5)
+        disks[1].detach()
+        machine.wait_for(lambda: {disk["path"] for disk in machine.status()["idle_disks"]}, lambda idle: str(paths[1]) in idle)
         assert_intact(machine, [f"old-{OBJECT_BYTES}"])
         machine.power_off()

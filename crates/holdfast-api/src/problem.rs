@@ -219,7 +219,7 @@ impl Problem {
             WriteFault::Damaged => Self::new(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "damaged",
-                "the stored copy of this key is damaged, and no other could be read",
+                "a disk has failed, or its copy of this key is damaged, and no other could take its place",
                 SEE_NODES,
             ),
             WriteFault::NoSuchUpload => not_found(

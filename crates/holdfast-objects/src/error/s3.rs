@@ -104,7 +104,7 @@ fn write_failed(error: &WriteError) -> S3Error {
         WriteFault::DiskFull => (SlowDown, DISK_FULL_MESSAGE),
         WriteFault::Damaged => (
             InternalError,
-            "The stored copy of this key is damaged, and no other could be read",
+            "A disk has failed, or its copy of this key is damaged, and no other could take its place",
         ),
         WriteFault::CommitDeadlinePassed => (RequestTimeout, "The write took too long. Please send it again"),
         WriteFault::Overloaded => (SlowDown, "Please reduce your request rate"),

@@ -18,7 +18,7 @@ use holdfast_node::runtime::LinkState;
 use holdfast_objects::features::backup::history::BackupHistory;
 use holdfast_objects::features::expiry::pause;
 use holdfast_objects::server::{CertificateValidity, ClusterView, MemberStatus, NodeControl, NodeRuntime, Operator};
-use holdfast_store::DiskBytes;
+use holdfast_store::{DiskBytes, DiskGauge};
 
 use super::WatchState;
 use super::disks::hash_of;
@@ -354,7 +354,9 @@ impl WatchState {
         // Returning nodes that still need the operator's approval come first, because the list is cut.
         returning.sort_by_key(|one| one.is_approved);
         let twins = node.running().map(NodeRuntime::twins).unwrap_or_default();
-        let space = node.disk().and_then(|disk| disk.disk_bytes());
+        let gauge = node.disk();
+        let gauge = gauge.as_ref();
+        let space = gauge.and_then(DiskGauge::disk_bytes);
         MemberReport {
             run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
             version: VERSION.to_owned(),
@@ -388,18 +390,15 @@ impl WatchState {
             witness_bytes_per_s: self.witness_bytes_per_s(view),
             conditions: self.backend.conditions.all(),
             disk_bytes: space.map(|disk| (disk.used, disk.total)),
-            refusal: node.disk().and_then(|disk| disk.refusal()).map(Into::into),
+            refusal: gauge.and_then(DiskGauge::refusal).map(Into::into),
             reserve_bytes: space
                 .filter(|disk| *disk != DiskBytes::new(disk.used, disk.total))
                 .map(|disk| disk.reserve),
-            untested_s: node
-                .disk()
-                .and_then(|disk| disk.untested_for())
-                .map(|time| time.as_secs()),
-            metadata: (node.disk().and_then(|disk| disk.metadata_device()))
+            untested_s: gauge.and_then(DiskGauge::untested_for).map(|time| time.as_secs()),
+            metadata: (gauge.and_then(DiskGauge::metadata_device))
                 .map(|(device, is_full)| (device.used, device.total, is_full)),
-            file_system: node.disk().and_then(|disk| disk.device()).map(file_system_id),
-            is_full: node.disk().is_some_and(|disk| disk.is_full()),
+            file_system: gauge.and_then(DiskGauge::device).map(file_system_id),
+            is_full: gauge.is_some_and(DiskGauge::is_full),
             dead_bytes: (node.running().map(|running| running.store_statistics().dead_bytes))
                 .filter(|bytes| *bytes > 0),
             stored_bytes,

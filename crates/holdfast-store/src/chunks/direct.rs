@@ -13,7 +13,8 @@
 //! length may be lost. The group's fdatasync makes it durable, like any other record.
 //!
 //! If the file system does not support direct writes (some network and memory ones do not), every
-//! record goes through the page cache.
+//! record goes through the page cache. The same holds for a btrfs that compresses, because it would store direct writes
+//! uncompressed.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
@@ -39,8 +40,11 @@ pub(super) struct DirectFile(File);
 
 impl DirectFile {
     /// Opens a segment a second time, with `O_DIRECT`. Returns `None` if the file system does not support direct
-    /// writes.
+    /// writes, or would not compress them.
     pub(super) fn open(path: &Path) -> Option<Self> {
+        if may_compress(path) {
+            return None;
+        }
         // `O_DIRECT` fits into an `i32` on every platform that has it.
         let flags = i32::try_from(OFlags::DIRECT.bits()).ok()?;
         let opened = OpenOptions::new().write(true).custom_flags(flags).open(path);
@@ -49,6 +53,15 @@ impl DirectFile {
             .ok()
             .map(Self)
     }
+}
+
+/// Whether this file lies on a btrfs, and some btrfs is mounted with `compress` or `compress-force`. Taking another
+/// mount for the file's own only costs CPU time.
+fn may_compress(path: &Path) -> bool {
+    const BTRFS_MAGIC: u32 = 0x9123_683e;
+    let compresses = |mount: &str| mount.contains(" btrfs ") && mount.contains(",compress");
+    rustix::fs::statfs(path).is_ok_and(|disk| i128::from(disk.f_type) & 0xffff_ffff == i128::from(BTRFS_MAGIC))
+        && std::fs::read_to_string("/proc/self/mounts").is_ok_and(|mounts| mounts.lines().any(compresses))
 }
 
 /// Reads, past the page cache, the pages that cover `bytes` at `offset` of a segment, which is also open as `cached`.

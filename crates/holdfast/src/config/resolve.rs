@@ -118,12 +118,8 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
         presigned_v2: settings.presigned_v2 != Some(false),
         master_key_file: settings.master_key_file.clone(),
         vault: vault::resolve(&settings, &mut warnings)?,
-        lifecycle_day_ms: settings
-            .unsafe_lifecycle_day_s
-            .map_or(DAY_MS, |day_s| day_s.clamp(1, DAY_MS / 1_000) * 1_000),
-        usage_day_ms: settings
-            .unsafe_usage_day_s
-            .map_or(DAY_MS, |day_s| day_s.clamp(1, DAY_MS / 1_000) * 1_000),
+        lifecycle_day_ms: day_ms(settings.unsafe_lifecycle_day_s),
+        usage_day_ms: day_ms(settings.unsafe_usage_day_s),
         admin_token: secret("admin_token", settings.admin_token.clone())?,
         root_key: key_pair("root", &settings.root_access_key, &settings.root_secret_key)?
             .map(|(id, secret)| RootKey { id, secret }),
@@ -172,6 +168,11 @@ fn is_witness(settings: &NodeSettings, directories: &[PathBuf]) -> Result<bool, 
         )),
         (witness, _) => Ok(witness == Some(true)),
     }
+}
+
+/// The length of a day, which only tests shorten.
+fn day_ms(setting_s: Option<u64>) -> u64 {
+    setting_s.map_or(DAY_MS, |day_s| day_s.clamp(1, DAY_MS / 1_000) * 1_000)
 }
 
 fn reserve_bytes(settings: &NodeSettings) -> Result<Option<u64>, Failure> {

@@ -76,27 +76,25 @@ pub fn report(Preflight { errors, warnings }: Preflight, details: &str, json: bo
     Err(last.exit(Exit::Usage))
 }
 
+/// The directories, and those settings of the machine that are set.
+fn machine_lines(config: &ServerConfig) -> Vec<(&'static str, String)> {
+    let directories = config.directories.iter();
+    let mut lines: Vec<_> = directories.map(|path| ("data", path.display().to_string())).collect();
+    let device = metadata::directory(config).map_or("off".to_owned(), |path| path.display().to_string());
+    lines.extend(config.metadata.is_some().then_some(("metadata", device)));
+    lines.extend(config.reserve_bytes.map(|bytes| ("reserve", format!("{bytes} bytes"))));
+    lines.extend(config.lets_disks_sleep.then(|| ("let_disks_sleep", true.to_string())));
+    lines.extend(config.trusts_clock.then(|| ("trust_clock", true.to_string())));
+    lines
+}
+
 /// Formats the effective settings for `--check`, one on each line.
 pub fn text(config: &ServerConfig) -> String {
     let chosen_at_start = || "chosen at the start, by what the machine allows".to_owned();
     let bytes = |bytes: u64| format!("{bytes} bytes");
     let chosen_here = |bytes: u64| format!("{}: {} here", chosen_at_start(), show_bytes(bytes));
     let (body_bytes, cache_bytes) = client_limits::default_memory_bytes(config);
-    let directories = config.directories.iter();
-    let mut lines: Vec<(&str, String)> = directories.map(|path| ("data", path.display().to_string())).collect();
-    let device = metadata::directory(config).map_or("off".to_owned(), |path| path.display().to_string());
-    lines.extend(config.metadata.is_some().then_some(("metadata", device)));
-    lines.extend(config.reserve_bytes.map(|reserve| ("reserve", bytes(reserve))));
-    let switches = [
-        ("let_disks_sleep", config.lets_disks_sleep),
-        ("trust_clock", config.trusts_clock),
-    ];
-    lines.extend(
-        switches
-            .into_iter()
-            .filter(|(_, is_on)| *is_on)
-            .map(|(name, _)| (name, true.to_string())),
-    );
+    let mut lines = machine_lines(config);
     lines.extend([
         ("name", config.name.clone()),
         ("zone", config.zone.clone()),
