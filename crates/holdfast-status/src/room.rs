@@ -259,7 +259,7 @@ pub(crate) fn forecast(room_bytes: Option<u64>, growth: Option<StoredGrowth>) ->
         .map(|(room, growth)| room as f64 / growth.bytes_per_day);
     let message = match growth {
         _ if room_bytes == Some(0) => {
-            "A disk is full. Enlarge it, add a disk or machine, or delete objects.".to_owned()
+            "A disk is full. `holdfast cluster status` says why, and how to make room.".to_owned()
         }
         None => "There is no forecast yet: it needs a day of history.".to_owned(),
         Some(StoredGrowth {

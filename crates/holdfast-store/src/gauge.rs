@@ -52,6 +52,12 @@ impl DiskGauge {
         self.space.is_full()
     }
 
+    /// [`Options::reserve_bytes`](crate::Options::reserve_bytes) of this store.
+    #[must_use]
+    pub fn configured_reserve_bytes(&self) -> Option<u64> {
+        self.space.reserve_bytes
+    }
+
     /// Why the store is full, if its file system reports free bytes.
     #[must_use]
     pub fn refusal(&self) -> Option<WriteRefusal> {

@@ -94,6 +94,8 @@ impl Probe {
         let find_device = || fs::metadata(&self.directory);
         let device = self.watchdog.watch("opening the store", find_device)?.dev();
         *self.results.tested.lock() = Some(Instant::now());
+        // A node that restarts for lack of inodes may not live until its first probe.
+        self.watchdog.watch("opening the store", || self.try_new_file());
         let builder = thread::Builder::new().name("store-probe".into());
         builder.spawn(move || self.run(device, time_max)).map(drop)
     }
@@ -136,7 +138,8 @@ impl Probe {
         }
     }
 
-    fn test(&self) -> io::Result<()> {
+    /// Begins or ends a refusal of writes, if there is a sign of one.
+    fn try_new_file(&self) {
         let was_refused = self.results.refusal().is_some();
         if was_refused || reports_no_inodes(&self.directory) {
             match write_new_file(&self.directory, if was_refused { TRIAL_MIB } else { 0 }) {
@@ -147,6 +150,10 @@ impl Probe {
                 Err(error) => self.results.note_failed_write(&self.directory, &error),
             }
         }
+    }
+
+    fn test(&self) -> io::Result<()> {
+        self.try_new_file();
         write_and_read_page(&self.directory)?;
         *self.results.tested.lock() = Some(Instant::now());
         Ok(())

@@ -88,7 +88,7 @@ pub(crate) struct FreeSpace {
     pub(crate) path: PathBuf,
     /// The device number of the file system. It is read only once, because `stat` may block on a hung disk.
     pub(crate) device: Option<u64>,
-    reserve_bytes: Option<u64>,
+    pub(crate) reserve_bytes: Option<u64>,
     headroom: Headroom,
     started: Instant,
     /// When `statvfs` was last called, in milliseconds since `started` plus one. 0: never.

@@ -284,8 +284,13 @@ impl ClusterClient {
     }
 
     /// Lets uploads keep their incomplete chunks in this directory while memory is short.
-    pub(crate) fn spill_to(&self, directory: PathBuf, is_witness: impl Fn() -> bool + Send + Sync + 'static) {
-        let area = SpillArea::new(directory, is_witness);
+    pub(crate) fn spill_to(
+        &self,
+        directory: PathBuf,
+        reserve_bytes: Option<u64>,
+        is_witness: impl Fn() -> bool + Send + Sync + 'static,
+    ) {
+        let area = SpillArea::new(directory, reserve_bytes, is_witness);
         let _ = self.inner.bodies.spill_area.set(Arc::new(area));
     }
 

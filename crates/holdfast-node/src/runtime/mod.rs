@@ -300,7 +300,10 @@ impl RunningNode {
         };
         let client = ClusterClient::new(inner.clone(), config);
         let (layouts, me) = (inner.layout.subscribe(), inner.identity.node);
-        client.spill_to(inner.data.clone(), move || layouts.borrow().is_witness(me));
+        let reserve_bytes = inner.engine.gauge().configured_reserve_bytes();
+        client.spill_to(inner.data.clone(), reserve_bytes, move || {
+            layouts.borrow().is_witness(me)
+        });
         let _ = inner.client.set(WeakClusterClient::of(&client));
         client.set_second_context_key(inner.keys.keyring().used().second_context_key());
         client

@@ -108,6 +108,13 @@ async fn advance(backend: &Backend, jumps: &mut JumpDetector) -> BackendResult<O
         _ => Some(next.to_string().into()),
     };
     client.change_setting(TIME_SETTING, next_unless_changed).await?;
+    if backend.trusts_clock && TimeVerdict::of(stored, now_ms) == TimeVerdict::Ahead {
+        let stored = stored.map(iso_date);
+        info!(
+            stored,
+            "the clock is far ahead of the last stored time, and --trust-clock accepts it"
+        );
+    }
     Ok(None)
 }
 

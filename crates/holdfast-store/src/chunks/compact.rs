@@ -11,7 +11,7 @@
 //! 5. The segment's seal and extent are removed. Those of the last segment stay, or its number would be reused.
 //!
 //! **Invariant**: only a complete and undamaged pass over the index lets a segment go. A file that merely looks empty
-//! may be the fault of a file system.
+//! may be the fault of a file system. A segment that a start could not index completely stays for a salvage.
 //!
 //! **Weak**: a damaged piece keeps its segment until it is repaired or deleted, and a damaged index keeps all of them.
 
@@ -110,16 +110,20 @@ impl ChunkAppender {
         Ok(())
     }
 
-    /// The size of a segment. `None` if it is gone, or if it evidently has pieces and frees the dead ones by holes.
+    /// The size of a segment. `None` if it is gone, if it may have pieces that the index lacks, or if it evidently has
+    /// pieces and frees the dead ones by holes.
     fn usage_of(&self, number: SegmentNumber) -> Option<SegmentUsage> {
         let file = fs::metadata(self.files.path(number)).ok()?;
         // Some file systems report no blocks at all.
         let allocated = Some(file.blocks() * STAT_BLOCK_BYTES).filter(|bytes| *bytes > 0);
-        let seal = self.rows.get(KeyspaceId::Chunks, &index::seal_key(number));
+        let seal = self.rows.get(KeyspaceId::Chunks, &index::seal_key(number)).ok()?;
+        if seal.as_deref() == Some(index::PARTLY_INDEXED) {
+            return None;
+        }
         let usage = SegmentUsage {
             disk_bytes: allocated.unwrap_or(u64::MAX).min(file.len()),
             live_bytes: 0,
-            is_sealed: seal.ok()?.is_some(),
+            is_sealed: seal.is_some(),
         };
         (!self.files.waste.has_holes() || usage.is_sealed && usage.disk_bytes <= EMPTY_BYTES_MAX).then_some(usage)
     }

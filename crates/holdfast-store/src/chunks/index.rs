@@ -130,6 +130,10 @@ pub(super) fn pieces_of(rows: &RowStore, partition: Partition, id: ChunkId) -> R
     Ok(keys.iter().filter_map(|key| decode_key(key)).collect())
 }
 
+/// The value of the seal of a segment that a scan could not read completely. It may hold intact records without an entry,
+/// so it is never removed. Every other seal is empty.
+pub(crate) const PARTLY_INDEXED: &[u8] = &[1];
+
 pub(crate) fn seal_key(segment: SegmentNumber) -> Vec<u8> {
     let mut key = Vec::with_capacity(5);
     key.push(KIND_SEAL);

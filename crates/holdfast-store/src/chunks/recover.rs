@@ -47,8 +47,14 @@ pub(crate) fn recover(
     let (last, mut open) = (stock.last_number(), None);
     for (&number, &length) in stock.files.iter().filter(|(number, _)| !stock.sealed.contains(number)) {
         let mut is_full = number.0 < last || stock.short.contains(&number);
-        let recovered = recover_segment(disk, files, rows, number, &mut is_full)?;
-        let Some((identity, end)) = recovered else { continue };
+        let Some(recovered) = recover_segment(disk, files, rows, number, &mut is_full)? else {
+            continue;
+        };
+        let RecoveredSegment {
+            identity,
+            end,
+            is_whole,
+        } = recovered;
         let extent = stock.extents.get(&number).copied();
         // Caps `end` at the file's length, because the file may lack the padding of its last record.
         let needed = extent.unwrap_or(0).max(end.min(length));
@@ -61,24 +67,37 @@ pub(crate) fn recover(
             let reopened =
                 reopen(files, identity, end).map_err(|error| OpenError::from_io(&files.path(number), error))?;
             open = Some(reopened);
-        } else {
+        } else if is_whole {
             changes.push(seal(number));
+        } else {
+            changes.push((
+                KeyspaceId::Chunks,
+                index::seal_key(number),
+                Some(index::PARTLY_INDEXED.into()),
+            ));
         }
         commit(files, rows, changes)?;
     }
     Ok(Tail::new(open, SegmentNumber(last + 1)))
 }
 
-/// Scans an unsealed segment, indexes its missing records, and returns its identity and end. Returns `None` if it had
-/// no record and was removed. The identity is `None` if the segment's header is damaged. A segment with unreadable
-/// pages counts as full, so that nothing in it is cut off.
+struct RecoveredSegment {
+    /// `None` if the segment's header is damaged.
+    identity: Option<SegmentIdentity>,
+    end: u64,
+    /// Whether the scan could read all of it.
+    is_whole: bool,
+}
+
+/// Scans an unsealed segment, and indexes its missing records. Returns `None` if it had no record and was removed. A
+/// segment with unreadable pages counts as full, so that nothing in it is cut off.
 fn recover_segment(
     disk: &Disk,
     files: &SegmentFiles,
     rows: &RowStore,
     number: SegmentNumber,
     is_full: &mut bool,
-) -> Result<Option<(Option<SegmentIdentity>, u64)>, OpenError> {
+) -> Result<Option<RecoveredSegment>, OpenError> {
     let path = files.path(number);
     let failed = |error| OpenError::from_io(&path, error);
     let file = files.get(number).map_err(failed)?;
@@ -95,7 +114,7 @@ fn recover_segment(
             Ok(None) | Err(_) if is_full => identity_of_first_record(&file, number)?,
             read => read?.filter(|identity| identity.number == number),
         };
-        let scan = |identity| scan(&file, length, identity, files, rows, is_full).map(|found| (identity, found));
+        let scan = |identity| scan(&file, length, identity, files, rows, is_full);
         identity.map(scan).transpose()
     };
     let mut scanned = scan(*is_full);
@@ -103,12 +122,16 @@ fn recover_segment(
         *is_full = true;
         scanned = scan(true);
     }
-    let Some((identity, (end, missing))) = scanned.map_err(failed)? else {
+    let Some((recovered, missing)) = scanned.map_err(failed)? else {
         warn!(
             segment = number.0,
             "the header of a segment is damaged, so its records cannot be added to the index"
         );
-        return Ok(Some((None, length)));
+        return Ok(Some(RecoveredSegment {
+            identity: None,
+            end: length,
+            is_whole: false,
+        }));
     };
     if !missing.is_empty() {
         info!(
@@ -118,7 +141,7 @@ fn recover_segment(
         );
         commit(files, rows, missing.iter().map(entry).collect())?;
     }
-    Ok(Some((Some(identity), end)))
+    Ok(Some(recovered))
 }
 
 /// Scans a segment for the end of its last valid record, and for the records that the index lacks.
@@ -129,7 +152,7 @@ fn scan(
     files: &SegmentFiles,
     rows: &RowStore,
     is_full: bool,
-) -> io::Result<(u64, Vec<ChunkLocation>)> {
+) -> io::Result<(RecoveredSegment, Vec<ChunkLocation>)> {
     let mut unreadable_pages = 0;
     let mut missing = Vec::new();
     let mut end = SEGMENT_HEADER_BYTES;
@@ -166,7 +189,15 @@ fn scan(
             _ => offset + ALIGNMENT,
         };
     }
-    Ok((end, missing))
+    let (identity, is_whole) = (Some(identity), unreadable_pages == 0);
+    Ok((
+        RecoveredSegment {
+            identity,
+            end,
+            is_whole,
+        },
+        missing,
+    ))
 }
 
 /// Whether a drop marker points to this record, which remains in its segment if the disk has refused to punch its hole.

@@ -122,13 +122,15 @@ impl OldStore {
             return BTreeSet::new();
         }
         let seals = self.rows_in(KeyspaceId::Chunks, &[]);
-        let mut seals: BTreeSet<_> = seals.map_while(|(key, _)| index::sealed_segment(&key)).collect();
+        let mut seals: BTreeSet<_> = (seals.map_while(|(key, value)| Some((index::sealed_segment(&key)?, value))))
+            .filter_map(|(number, value)| (value != index::PARTLY_INDEXED).then_some(number))
+            .collect();
         // Distrusts the first seal after each gap in the journal. Segments are filled one after another, so the entries
-        // lost in the gap belong to that segment.
+        // lost in the gap belong to that segment. The removal of an older segment's seal says nothing about that order.
         let mut gaps_seen = 0;
         for (number, row) in (keyspace.journal.iter()).map_while(|(key, row)| Some((index::sealed_segment(key)?, row)))
         {
-            if row.gaps_before > gaps_seen {
+            if row.stored.value.is_some() && row.gaps_before > gaps_seen {
                 gaps_seen = row.gaps_before;
                 seals.remove(&number);
             }

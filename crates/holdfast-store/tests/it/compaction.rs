@@ -9,8 +9,10 @@ use std::time::{Duration, Instant};
 use holdfast_core::types::damage::SCRUB_DUE_KEY;
 use holdfast_core::types::erasure::{Piece, PieceBody};
 use holdfast_core::types::storage::{ChunkHeader, ReadError, Space};
+use holdfast_store::salvage::OldStore;
 use holdfast_store::{Observer, Options, SharedObserver, WhichSync};
 
+use crate::damage::forget_entries;
 use crate::power_cut::Shadow;
 use crate::subject::{OnDisk, Subject, TempDir, chunk, cut, fragment};
 use crate::workload::Dice;
@@ -134,6 +136,41 @@ fn a_damaged_piece_is_not_moved_and_keeps_its_segment() {
     assert_eq!(subject.whole_piece(&piece(0).0, Piece::Copy), Err(ReadError::Corrupt));
     thin_out(&mut subject, &[0], |_| false);
     await_removal_of(&subject, &[1]);
+}
+
+/// After a rebuild of the index, a segment with a damaged header had no entries, and was removed with its intact records.
+#[test]
+fn a_segment_that_could_not_be_indexed_stays() {
+    let mut subject = OnDisk::with_options("compact-unindexed", options(false));
+    let numbers = fill(&mut subject, 3);
+    subject.close();
+    forget_entries(&subject);
+    let path = segment_path(&subject.directory, 1);
+    let file = fs::File::options().write(true).open(&path);
+    file.and_then(|file| file.write_all_at(&[0; 8192], 0)).expect("damaged");
+    subject.open();
+    thin_out(&mut subject, &numbers[8..16], |_| false);
+    await_removal_of(&subject, &[2]);
+    assert!(path.exists());
+}
+
+/// The removal of a seal was taken for the first seal after a gap in the journal. So a salvage did not scan the segment
+/// whose entries the gap had held.
+#[test]
+fn a_salvage_finds_a_piece_whose_entry_was_lost_before_a_segment_was_removed() {
+    let mut subject = OnDisk::with_options("compact-salvage", options(false));
+    let numbers = fill(&mut subject, 4);
+    thin_out(&mut subject, &numbers[..8], |_| false);
+    await_removal_of(&subject, &[1]);
+    subject.close();
+    let (header, _) = piece(18);
+    let id = [&header.id.part.0.to_be_bytes()[..], &header.id.index.to_be_bytes()].concat();
+    let path = subject.directory.join("rows/0.jnl");
+    let entry_at = (fs::read(&path).expect("readable").windows(id.len())).position(|bytes| bytes == id);
+    let journal = fs::File::options().write(true).open(path).expect("opened");
+    (journal.write_all_at(&[0xff; 40], entry_at.expect("found") as u64)).expect("damaged");
+    let old = OldStore::open(&subject.directory).expect("opens");
+    assert_eq!(old.pieces_of(header.partition, header.id).len(), 1);
 }
 
 #[test]

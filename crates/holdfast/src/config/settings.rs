@@ -111,9 +111,9 @@ pub struct NodeSettings {
     /// With several directories, that of each. Once the node has joined, use `holdfast cluster set`.
     #[arg(long, env = "HOLDFAST_CAPACITY", value_name = "SIZE", help_heading = "This host")]
     pub capacity: Option<ByteSize>,
-    /// Take this machine's clock for right after a long shutdown, without `holdfast cluster accept-clock`
+    /// Trust this machine's clock after a long shutdown, without `holdfast cluster accept-clock`
     ///
-    /// One start with a clock that is far ahead then expires objects and ends locks early.
+    /// A clock that is wrongly far ahead, at a start or later, then expires objects and ends locks early.
     #[arg(long, env = "HOLDFAST_TRUST_CLOCK", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "This host")]
     pub trust_clock: Option<bool>,
     /// Be the witness of two servers: vote, and hold all metadata and small objects, but no share of the large ones

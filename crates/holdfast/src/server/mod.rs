@@ -298,7 +298,7 @@ async fn end_node(
 /// Restarts a node on a full disk after a pause. It retries by itself, because a supervisor would give up on it.
 async fn restart_for_room(cause: &str, signals: &mut Signals) -> Result<(), Failure> {
     const PAUSE: std::time::Duration = std::time::Duration::from_secs(3);
-    error!(%cause, "the disk is full: this node restarts until it has room. Free some space on the disk");
+    error!(%cause, "the disk is full: this node restarts until it has room. Free space or inodes on the disk");
     tokio::select! {
         () = tokio::time::sleep(PAUSE) => Err(reexec::restart()),
         () = signals.stop_requested() => Ok(()),

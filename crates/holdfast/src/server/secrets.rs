@@ -11,6 +11,7 @@ use holdfast_node::cluster::secrets::{ADMIN_TOKEN_SETTING, ROOT_KEY_SETTING};
 use holdfast_node::gateway::GatewayToken;
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::RunningNode;
+use holdfast_objects::encryption::MasterKey;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::root_key_file;
 use holdfast_terminal::random_text::random_text;
@@ -52,7 +53,7 @@ pub fn keep_files_current(
 ) -> Result<impl Future<Output = Infallible>, Failure> {
     // Also watches the keyring, because the gateway token names the cluster's authority.
     let (mut changes, mut keyring) = (node.registry_changes(), node.keyring());
-    let mut last = None;
+    let (mut last, mut written) = (None, None);
     let mut update = move || {
         let current = current(config, node);
         // Only the first worker warns of unused secrets, because all workers of a machine have the same settings.
@@ -60,8 +61,22 @@ pub fn keep_files_current(
             warn_of_unused(config, &current.0, &current.1);
         }
         let (root, token) = last.insert(current);
-        write_files(data_dir, root, token, node.gateway_token())?;
-        keep_wrapped_keys(data_dir, &node.client().registry())
+        let (gateway_token, registry) = (node.gateway_token(), node.client().registry());
+        let wrapped_keys = MasterKey::wrapped_in(&registry).map(str::to_owned);
+        let contents = Some((
+            root.clone(),
+            token.clone(),
+            gateway_token.map(|it| it.to_string()),
+            wrapped_keys,
+        ));
+        // The registry changes every hour, and reading the files again could wake a sleeping disk (rule K8).
+        if written != contents {
+            written = None;
+            write_files(data_dir, root, token, gateway_token)?;
+            keep_wrapped_keys(data_dir, &registry)?;
+            written = contents;
+        }
+        Ok::<_, Failure>(())
     };
     update()?;
     Ok(async move {

@@ -55,6 +55,8 @@ pub struct SpillStats {
 /// The place on disk that all uploads of a node share.
 pub(in crate::cluster) struct SpillArea {
     directory: PathBuf,
+    /// The reserve that the operator has set, if any.
+    reserve_bytes: Option<u64>,
     /// Whether this node is a witness now. An operator can change that while it runs.
     is_witness: Box<dyn Fn() -> bool + Send + Sync>,
     /// The newest file, and the offset of its next slot. A file is closed with its last slot.
@@ -66,9 +68,14 @@ pub(in crate::cluster) struct SpillArea {
 }
 
 impl SpillArea {
-    pub(in crate::cluster) fn new(directory: PathBuf, is_witness: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+    pub(in crate::cluster) fn new(
+        directory: PathBuf,
+        reserve_bytes: Option<u64>,
+        is_witness: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Self {
         Self {
             directory,
+            reserve_bytes,
             is_witness: Box::new(is_witness),
             newest: Mutex::default(),
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
@@ -91,7 +98,7 @@ impl SpillArea {
         if (self.is_witness)() {
             disk.free().saturating_sub(witness_reserve_bytes(disk.total))
         } else {
-            disk.usable()
+            disk.with_reserve(self.reserve_bytes).usable()
         }
     }
 
@@ -311,14 +318,14 @@ mod tests {
     #[test]
     fn a_witness_spills_nothing_into_the_room_of_its_records() {
         let disk = DiskBytes::new(95 << 30, 100 << 30);
-        let usable = |is_witness: bool| SpillArea::new(PathBuf::new(), move || is_witness).usable_bytes(disk);
+        let usable = |is_witness: bool| SpillArea::new(PathBuf::new(), None, move || is_witness).usable_bytes(disk);
         assert_eq!([false, true].map(usable), [4 << 30, 0]);
     }
 
     /// On a file system without holes, one file kept every chunk that was ever spilled, and nothing counted them.
     #[tokio::test(start_paused = true)]
     async fn a_file_without_holes_takes_no_more_slots_and_counts_until_it_is_closed() {
-        let area = Arc::new(SpillArea::new(std::env::temp_dir(), || false));
+        let area = Arc::new(SpillArea::new(std::env::temp_dir(), None, || false));
         let new_slot = || area.clone().new_slot().expect("the directory is writable");
         // `fallocate` fails on a read-only descriptor, which simulates a file system that cannot punch holes.
         let file = SpillFile::new(area.clone(), File::open("/dev/null").expect("it exists"));
