@@ -87,7 +87,8 @@ def test_a_store_in_a_folder_named_tilde_still_opens(servers):
 
 def test_every_empty_variable_is_unset(servers):
     """Compose passed `HOLDFAST_TLS_CERT: ${CERT:-}`, and the start stopped for a flag that nobody had given."""
-    helps = "".join(servers.run(*command.split(), "--help").stdout for command in ("server", "gateway", "cp", "backup create"))
+    commands = ("server --help-all", "gateway --help", "cp --help", "backup create --help")
+    helps = "".join(servers.run(*command.split()).stdout for command in commands)
     empty = dict.fromkeys(re.findall(r"env: (\w+)", helps), "")
     assert len(empty) > 70
     servers.start("--data=data", "--found=1", variables=empty)

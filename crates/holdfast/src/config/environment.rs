@@ -49,7 +49,7 @@ pub fn unknown_variables(program: &Command) -> Vec<String> {
         let endings = known.iter().filter_map(|known| known.strip_prefix(PREFIX));
         let advice = match close_word(&name[PREFIX.len()..], endings) {
             Some(nearest) => format!("did you mean {PREFIX}{nearest}?"),
-            None => "`holdfast server --help` lists all settings".to_owned(),
+            None => "`holdfast server --help-all` lists all settings".to_owned(),
         };
         format!("the variable {name} is unknown and has no effect: {advice}")
     };

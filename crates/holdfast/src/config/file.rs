@@ -24,7 +24,7 @@ pub fn read(path: &Path) -> Result<NodeSettings, Failure> {
 }
 
 const ADVICE: &str =
-    "correct the file; `holdfast server --help` lists all settings, and `holdfast server --check` tries the file out";
+    "correct the file; `holdfast server --help-all` lists all settings, and `holdfast server --check` tries it out";
 
 /// A mistake in a configuration file.
 #[derive(Debug, thiserror::Error)]

@@ -32,7 +32,7 @@ pub fn find(file: Option<PathBuf>, data: Option<Vec<PathBuf>>) -> Result<LocalNo
                     "a HOLDFAST_… variable has an invalid value: {}",
                     error.to_string().trim()
                 ),
-                "correct the variable; `holdfast server --help` lists all settings",
+                "correct the variable; `holdfast server --help-all` lists all settings",
             )
         })?;
     server.config = file.or(server.config);

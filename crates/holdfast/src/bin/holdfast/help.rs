@@ -1,9 +1,10 @@
-//! Lists the commands in `holdfast --help` by group. clap has headings only for flags.
+//! Shapes the help: `holdfast --help` lists the commands by group, because clap has headings only for flags, and
+//! `holdfast server --help` shows only the settings that most people need.
 
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue};
-use clap::{Command, CommandFactory, FromArgMatches};
+use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches};
 use holdfast_terminal::input::flags::{empty_variables_note, with_common_rules};
 
 use crate::cli::Cli;
@@ -23,9 +24,14 @@ const GROUPS: [(&str, &str); 8] = [
     ("Your shell", "setup env shell completions"),
 ];
 
+/// The ids of the flags that `holdfast server --help` shows.
+const COMMON_SETTINGS: &str =
+    "config check data cluster_of join cluster_secret_file token name zone bind advertise tls_auto metadata";
+
 /// Parses the arguments of this process, or prints the help and exits.
 pub fn parse(words: Vec<OsString>) -> Cli {
-    let mut command = grouped(with_common_rules(Cli::command()));
+    let shows_all = words.iter().any(|word| word == "--help-all");
+    let mut command = with_server_help(grouped(with_common_rules(Cli::command())), shows_all);
     let mut matches = command
         .try_get_matches_from_mut(&words)
         .unwrap_or_else(|error| with_empty_variables(tips::improve(error, &mut command, &words)).exit());
@@ -41,6 +47,24 @@ fn with_empty_variables(mut error: clap::Error) -> clap::Error {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![note.into()]));
     }
     error
+}
+
+/// Hides the rare settings from the help only, so that a mistyped one still gets a suggestion.
+fn with_server_help(command: Command, shows_all: bool) -> Command {
+    let help_all = Arg::new("help_all").long("help-all").action(ArgAction::HelpLong);
+    let shorten = |arg: Arg| {
+        let is_rare = !COMMON_SETTINGS.split(' ').any(|id| arg.get_id() == id);
+        (arg.help_heading(None).long_help(None).hide_possible_values(true))
+            .hide_short_help(is_rare)
+            .hide_long_help(is_rare)
+    };
+    command.mut_subcommand("server", |mut server| {
+        if !shows_all {
+            server = (server.mut_args(shorten))
+                .after_help("These are the common settings. `holdfast server --help-all` shows all of them.");
+        }
+        server.arg(help_all.help("Print all settings, with their details"))
+    })
 }
 
 fn grouped(command: Command) -> Command {
@@ -65,6 +89,22 @@ fn grouped(command: Command) -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_servers_help_is_short_unless_all_is_asked_for() {
+        let help = |flag: &str| {
+            let command = with_server_help(Cli::command(), flag == "--help-all");
+            let answer = command.try_get_matches_from(["holdfast", "server", flag]);
+            answer.expect_err("no start").to_string()
+        };
+        let (short, all) = (help("--help"), help("--help-all"));
+        assert_eq!(short.matches("[env: ").count(), 12, "{short}");
+        assert!(
+            short.contains("--help-all") && !short.contains("--vault-key"),
+            "{short}"
+        );
+        assert!(all.contains("--vault-key") && help("--vault-ky").contains("--vault-key"));
+    }
 
     #[test]
     fn each_command_stands_in_one_group() {
