@@ -1,7 +1,8 @@
-//! `cargo xtask book`: the manual as a searchable site in `target/book`, made by mdBook.
+//! `cargo xtask book`: the manual and the internals as two searchable books in `target/book`, made by mdBook.
 //!
-//! The site keeps the layout of the repository, so that a relative link works in both. Its table of
-//! contents comes from `docs/README.md`, so that there is no second list of pages.
+//! Both books share one site, which keeps the layout of the repository, so that a relative link works everywhere. Each has
+//! its own search index and sidebar, because mdBook names those files by their hashes. The sidebar comes from the book's
+//! page of contents, so that there is no second list of pages.
 //!
 //! Invariant: the command fails unless every link within the site leads to a file, and to a heading
 //! if it names one.
@@ -16,20 +17,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 const MDBOOK: &str = "mdbook=0.5.2";
-/// mdBook copies the first page to the root of the site, where only the links of a page from the
-/// root of the repository work.
-const FRONT_PAGE: &str = "README.md";
-const CONTENTS: &str = "docs/README.md";
+
+struct Book {
+    title: &'static str,
+    /// The pages before the first part. The last one lists the others.
+    front_pages: &'static [&'static str],
+    has_internals: bool,
+}
+
+/// mdBook copies the first page to the root of the site, where only the links of a page from the root of the repository work.
+const MANUAL: Book = Book {
+    title: "Holdfast",
+    front_pages: &["README.md", "docs/README.md"],
+    has_internals: false,
+};
+const INTERNALS: Book = Book {
+    title: "Inside Holdfast",
+    front_pages: &["docs/internals/README.md"],
+    has_internals: true,
+};
+const INTERNAL_PATHS: [&str; 4] = ["docs/internals/", "tests/", "ARCHITECTURE.md", "CONTRIBUTING.md"];
 /// The default preprocessors would rename each `README.md`, and so break the links to it.
 const SETTINGS: &str = r#"
-[book]
-title = "Holdfast"
-
 [build]
 create-missing = false
 use-default-preprocessors = false
 
 [output.html]
+hash-files = true
 no-section-label = true
 smart-punctuation = false
 print.enable = false
@@ -39,23 +54,13 @@ playground.runnable = false
 
 pub fn run() -> Outcome {
     let tree = SourceTree::read(&process::workspace_root())?;
-    let (source, site) = (
-        process::target_dir().join("book-source"),
-        process::target_dir().join("book"),
-    );
-    process::empty_dir(&source)?;
-    process::write_file(&source.join("book.toml"), SETTINGS)?;
-    process::write_file(&source.join("src/SUMMARY.md"), &summary(&tree))?;
-    for page in tree.markdown() {
-        process::write_file(&source.join("src").join(&page.path), &page.text)?;
+    let site = process::target_dir().join("book");
+    process::empty_dir(&site)?;
+    // The manual comes last, so that its front page becomes the root of the site.
+    for book in [INTERNALS, MANUAL] {
+        let built = book.build(&tree)?;
+        process::output(command("cp").arg("-RT").arg(built).arg(&site))?;
     }
-    process::run(
-        command(mdbook()?)
-            .arg("build")
-            .arg(&source)
-            .arg("--dest-dir")
-            .arg(&site),
-    )?;
     add_linked_files(&tree, &site)?;
 
     let broken = broken_links(&SourceTree::read(&site)?);
@@ -67,6 +72,27 @@ pub fn run() -> Outcome {
     }
     println!("   open {}", site.join("index.html").display());
     Ok(())
+}
+
+impl Book {
+    fn pages<'a>(&self, tree: &'a SourceTree) -> Vec<&'a File> {
+        let is_internal = |page: &File| INTERNAL_PATHS.iter().any(|path| page.path.starts_with(path));
+        Vec::from_iter(tree.markdown().filter(|page| is_internal(page) == self.has_internals))
+    }
+
+    /// Returns the directory of the book's files.
+    fn build(&self, tree: &SourceTree) -> Outcome<PathBuf> {
+        let source = process::target_dir().join("book-source");
+        process::empty_dir(&source)?;
+        let settings = format!("[book]\ntitle = \"{}\"\n{SETTINGS}", self.title);
+        process::write_file(&source.join("book.toml"), &settings)?;
+        process::write_file(&source.join("src/SUMMARY.md"), &summary(self, tree))?;
+        for page in self.pages(tree) {
+            process::write_file(&source.join("src").join(&page.path), &page.text)?;
+        }
+        process::run(command(mdbook()?).arg("build").arg(&source))?;
+        Ok(source.join("book"))
+    }
 }
 
 fn mdbook() -> Outcome<PathBuf> {
@@ -81,20 +107,23 @@ fn mdbook() -> Outcome<PathBuf> {
     })
 }
 
-/// mdBook's table of contents. Each section of [`CONTENTS`] is a part, with the pages that its list or
+/// mdBook's table of contents. Each section of the page of contents is a part, with the pages that its list or
 /// table links to. A page that is not named there goes below the index of its folder, or else to the end.
-fn summary(tree: &SourceTree) -> String {
-    let mut unlisted: BTreeMap<&str, &File> = tree.markdown().map(|page| (page.path.as_str(), page)).collect();
-    let mut lines: Vec<String> = [FRONT_PAGE, CONTENTS]
+fn summary(book: &Book, tree: &SourceTree) -> String {
+    let mut unlisted: BTreeMap<&str, &File> = (book.pages(tree).into_iter())
+        .map(|page| (page.path.as_str(), page))
+        .collect();
+    let mut lines: Vec<String> = book
+        .front_pages
         .iter()
         .filter_map(|path| unlisted.remove(path).map(entry))
         .collect();
-    let contents = tree.get(CONTENTS).into_iter();
+    let contents = book.front_pages.last().and_then(|path| tree.get(path)).into_iter();
     for (index, line) in contents.flat_map(|index| index.text.lines().map(move |line| (index, line))) {
         if let Some(part) = line.strip_prefix("## ") {
             lines.push(format!("\n# {part}\n"));
         }
-        if !line.starts_with(|first: char| first == '|' || first.is_ascii_digit()) {
+        if !line.starts_with(|first: char| first == '|' || first == '-' || first.is_ascii_digit()) {
             continue;
         }
         for link in links_in(line, index) {
@@ -213,11 +242,18 @@ mod tests {
             ("docs/b.md", "# B"),
             ("docs/decisions/1.md", "# One"),
             ("docs/decisions/README.md", "# Decisions"),
+            (
+                "docs/internals/README.md",
+                "# Inside\n- [rules](rules.md), [a](../a.md)",
+            ),
+            ("docs/internals/rules.md", "# Rules"),
         ]);
         let expected = "[Home](README.md)\n[Manual](docs/README.md)\n\n# First\n\n- [A](docs/a.md)\n\n# Second\n\n\
                         - [B](docs/b.md)\n- [Decisions](docs/decisions/README.md)\n  - [One](docs/decisions/1.md)\n\n\
                         # More\n\n- [Security](SECURITY.md)";
-        assert_eq!(summary(&tree), expected);
+        assert_eq!(summary(&MANUAL, &tree), expected);
+        let expected = "[Inside](docs/internals/README.md)\n- [Rules](docs/internals/rules.md)\n\n# More\n";
+        assert_eq!(summary(&INTERNALS, &tree), expected);
     }
 
     #[test]
