@@ -169,7 +169,9 @@ NO_SYSTEMD = "the machines have no systemd"
 STEPS = {
     "operate/install.md": {
         INTRODUCTION: [
-            NotRun(["cargo xtask deb"], because="the test is given its program, and a release build takes many minutes"),
+            NotRun(["cargo install --locked --path crates/holdfast"], because="the test is given its program, and a build takes minutes"),
+        ],
+        "The Debian package": [
             NotRun(["apt install ./holdfast_*.deb"], because="it would change this machine's /usr", instead=add_examples),
         ],
         "Build once, install anywhere": [Run(MACHINES)],

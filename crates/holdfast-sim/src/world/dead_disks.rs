@@ -1,4 +1,4 @@
-//! Two disks of a repaired cluster die together, and the operator follows "Two dead disks" in `docs/operate/disks.md`.
+//! Two disks of a repaired cluster die together, and the operator follows `docs/operate/failure.md`.
 //!
 //! All writes have reached all their homes by then, so giving up must lose nothing, and no checker makes an exception.
 

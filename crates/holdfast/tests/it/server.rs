@@ -55,6 +55,7 @@ fn the_example_configuration_is_valid() {
     // The names of the example are not this test's to look up.
     let example = std::fs::read_to_string(file)
         .expect("reads")
+        .replace(",b.example.org,c.example.org", "")
         .replace("a.example.org", "127.0.0.1");
     node.scratch.write(
         "example.toml",

@@ -1,5 +1,5 @@
 //! Shows, previews and changes the members of the cluster, and the copies and erasure codes of buckets
-//! (docs/operate/members.md, docs/operate/erasure-coding.md).
+//! (docs/operate/members.md, docs/operate/disks.md).
 
 use std::time::Duration;
 
