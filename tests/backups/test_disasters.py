@@ -16,6 +16,7 @@ from fixtures.site import wait_for_status
 pytestmark = [pytest.mark.soak, pytest.mark.needs("jq")]
 one_node = pytest.mark.cluster(nodes=1)
 BLOCKS = manual.blocks_by_heading("operate/disasters.md")
+FAILURE = manual.blocks_by_heading("operate/failure.md")
 KEYS = ["2025/old", "2026/a", "2026/b c", "2026/it's"]
 CHUNKED_BYTES = 40_000
 
@@ -115,7 +116,7 @@ def test_a_node_is_lost(site):
     site.kill(2)
     site.wait_until_deaths_are_noticed()
     site.wait_for_proposal()
-    [replacement] = BLOCKS["A disk or a node is lost"]
+    [replacement] = FAILURE["Replace a dead node"]
     manual.run(site, replacement)
     assert_holds(site.s3(), expected)
 
@@ -131,7 +132,7 @@ def test_too_many_nodes_are_lost(site, archive):
     site.kill(3, 4)
     site.wait_until_deaths_are_noticed()
     site.wait_for_proposal()
-    [give_up] = BLOCKS["Too many nodes are lost"]
+    [give_up] = FAILURE["Too many nodes are lost"]
     manual.run(site, give_up, NEW_ARCHIVE=site.work / "what-is-left")
     assert 0 < len(bring_back_what_is_lost(site, archive)) < len(keys) / 2
     assert current(s3) == expected

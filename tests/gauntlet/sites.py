@@ -29,7 +29,7 @@ PATIENCE_S = 240
 POLL_S = 1
 # This share of the requests may go to an impaired machine, as behind a load balancer with slow health checks.
 CARELESS_SHARE = 0.2
-# The findings that an absent member causes (docs/operate/away.md). They must all disappear after its return.
+# The findings that an absent member causes (docs/operate/maintain.md). They must all disappear after its return.
 # `garbage_backlog` is not among them, because the status reports garbage that waits for the member as `space_held`, which is green.
 ABSENCE_FINDINGS = ("node_down", "disk_failed", "copies_missing", "fragments_missing", "writes_waiting")
 

@@ -15,6 +15,7 @@ from gauntlet.s3 import Store
 from gauntlet.sites import REAL_DAY_S, patiently, wait_for
 
 BLOCKS = manual.blocks_by_heading("operate/disasters.md")
+FAILURE = manual.blocks_by_heading("operate/failure.md")
 RESTORED = f"{BUCKET}-restored"
 FAILED = "the failback has ended with"
 
@@ -105,7 +106,7 @@ def a_node_is_lost(world):
     first.wipe(lost)
     lost.power_on()
     await_proposal(first)
-    [recover] = BLOCKS["A disk or a node is lost"]
+    [recover] = FAILURE["Replace a dead node"]
     with world.writer().beside(NAMES):
         first.run(recover)
     first.settle()
@@ -145,7 +146,7 @@ def too_many_nodes_are_lost(world):
         server.power_off()
         first.servers.remove(server)
     await_proposal(first)
-    [give_up] = BLOCKS["Too many nodes are lost"]
+    [give_up] = FAILURE["Too many nodes are lost"]
     first.run(give_up, NEW_ARCHIVE=world.new_path("archive"))
     listed = first.store.versions(BUCKET)
     lost = bring_back_what_is_lost(world, backup)

@@ -462,7 +462,7 @@ impl FindingKind {
             Self::NodeDown => "a node or host is down",
             Self::DiskFailed => "a [disk has failed, or cannot be used](#idle-disks)",
             Self::DiskStalled => {
-                "a disk has [hung for 5 s](speed.md#slow-disks), or cannot read data that another may lack"
+                "a disk has [hung for 5 s](sizing.md#slow-disks), or cannot read data that another may lack"
             }
             Self::DiskFull => "a disk refuses new data",
             Self::ChangeStuck => "a change waits for a member, is held up by damage, or has stood still for 30 minutes",
@@ -470,7 +470,7 @@ impl FindingKind {
             Self::Unsalvaged => {
                 "after an incomplete refill, [old records](snapshots.md#too-many-members-went-back) may hold the last copies of writes"
             }
-            Self::EmptySlots => "a code has more fragments than there are disks",
+            Self::EmptySlots => "an erasure code has more fragments than there are disks",
             Self::ClockOff => "a clock is 10 s from the others",
             Self::ClockJumped => "a clock is three days from the last stored time",
             Self::ExpiryPaused => "a salvage may have brought back former lifecycle rules, or lost locks",
@@ -478,16 +478,16 @@ impl FindingKind {
                 "a bucket refuses writes, because [too many events wait](../use/events.md#when-a-receiver-fails)"
             }
             Self::Maintenance => "a member is down for maintenance",
-            Self::Changing => "the layout is changing",
+            Self::Changing => "data are moving between members",
             Self::CopiesMissing => "objects have fewer copies than their bucket asks for",
             Self::FragmentsMissing => "fragments are missing or damaged, and not rebuilt yet",
             Self::CatchingUp => "members are catching up with each other, so objects may lack a copy",
             Self::WritesWaiting => "writes wait for a disk that has missed them",
-            Self::StraysStay => "extra copies have waited ten minutes for their homes, without progress",
+            Self::StraysStay => "temporary copies have not reached their proper nodes for ten minutes",
             Self::CodingMismatch => "computed bytes failed their check, and were neither served nor stored",
             Self::EventsWaiting => "events wait for a webhook",
             Self::AuditFailing => "audit records wait for their target",
-            Self::AuditDropped => "records of a log were dropped lately",
+            Self::AuditDropped => "audit or access log records were dropped lately",
             Self::LogDropped => "a node has dropped lines of its own log in the last 15 minutes",
             Self::ReplicationBehind => "a bucket is not fully replicated",
             Self::PolicyUnenforced => "a stored policy has a statement that cannot do what it says",
@@ -500,7 +500,7 @@ impl FindingKind {
             }
             Self::RestoreUnfinished => "a restore has not ended",
             Self::BackupOld => "the last complete backup is too old",
-            Self::PastKeyExpiring => "a [key that sees the past](../use/past.md) ends within a day, or has ended",
+            Self::PastKeyExpiring => "a [key that sees the past](../use/versions.md) ends within a day, or has ended",
             Self::DiskLow => "less than 10 % of a disk is free",
             Self::DiskSizeUnknown => "a [file system](disks.md#file-systems) reports no size, so no reserve is kept",
             Self::GarbageBacklog => "the [cleanup](maintain.md#disk-space) is two hours late",
@@ -508,22 +508,22 @@ impl FindingKind {
                 "less than 14 days, and less than a quarter of the certificate's life, are left"
             }
             Self::PlainHttp => "some nodes serve plain HTTP, while others serve [TLS](deploy.md#tls)",
-            Self::UnsafeNoSync => "a power cut loses writes",
+            Self::UnsafeNoSync => "a server does not sync, so a power cut loses writes",
             Self::VersionsDiffer => "members run different releases",
             Self::Repairing => "a repair is running, or damaged copies are being restored",
             Self::SingleCopy => "all objects are on one disk, and there is no recent backup",
             Self::SharedDrive => "several directories [lie on one drive](disks.md#directories-on-one-drive)",
-            Self::Converting => "objects are being converted to another code",
-            Self::Strays => "extra copies take space until their homes have their share",
+            Self::Converting => "objects are being converted to another erasure code",
+            Self::Strays => "temporary copies take space until their proper nodes have the data",
             Self::DiskUnused => "a disk holds no objects",
-            Self::SpaceHeld => "some deleted data [wait for a member](away.md)",
+            Self::SpaceHeld => "some deleted data [wait for a member](maintain.md#while-a-node-is-down)",
             Self::AllNodesNeeded => "a bucket's requests need every node",
             Self::FewerNodesThanCopies => "a bucket wants more copies than there are nodes or disks",
             Self::WitnessFull => "a server is away, and the witness has no room left, so large writes get 503",
-            Self::WitnessLow => "the witness has no room to stand in, or stands in and has little left",
+            Self::WitnessLow => "the witness lacks space for an absent server's writes",
             Self::WitnessSharesHost => "the witness runs on the host of a server",
             Self::WitnessStandsIn => "the witness keeps the new large objects of a server that is away",
-            Self::SecondCopyMissing => "single copies were accepted for an absent server, and it lacks them still",
+            Self::SecondCopyMissing => "objects written while a server was away still have only one copy",
         }
     }
 }
