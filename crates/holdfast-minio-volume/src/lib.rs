@@ -1,4 +1,4 @@
-//! Reads the directory of a MinIO with one drive, and serves it to an import as a read-only S3 store (decision 82).
+//! Reads the directory of a MinIO with one drive, and serves it to an import as a read-only S3 store.
 //!
 //! [`MinioVolume::open`] checks that a directory can be read, [`MinioVolume::survey`] reports what a bucket holds, and
 //! [`VolumeStore`] answers the cluster. `docs/internals/format-minio.md` describes the files.

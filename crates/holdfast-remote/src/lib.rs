@@ -5,7 +5,13 @@
 //!
 //! Commands check a remote or a webhook with the code that the nodes use, so what works for one works for the other.
 //!
+//! We use no S3 SDK, because a gateway has no secret, and must ask a node to sign each attempt. gzip is accepted only
+//! in a second request, after an answer looks decompressed. Otherwise a proxy could compress a plain object, and we
+//! would store that.
+//!
 //! **Invariant**: requests go only to the configured address or proxy. No redirect is followed.
+//!
+//! **Weak**: the habits of AWS, GCS, R2 and B2 are tested against imitations only.
 #![forbid(unsafe_code)]
 
 // Layer: whom to trust.

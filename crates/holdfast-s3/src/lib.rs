@@ -15,6 +15,10 @@
 //! documents of buckets in [`configuration`]. [`sts`], [`iam`] and [`website`] are the other services on
 //! the S3 port. [`admin`] has what servers and commands share beyond S3.
 //!
+//! We do not use the crate `s3s`, because it drops the parameters that it does not expect: a part without its upload id
+//! becomes a put. Types generated from AWS's model would accept every input, and let each handler drop one. The XML
+//! parser is lenient, because keys may hold characters that XML 1.0 forbids.
+//!
 //! **Invariants.** Nothing that S3 defines is dropped: it is kept, refused, or stands in the table
 //! as having no effect. Time and memory grow no faster than the request, within [`limits`].
 

@@ -1,6 +1,12 @@
 //! Runs the real operations and jobs of `holdfast-objects` on the simulated cores of `holdfast-sim`.
 //!
 //! A run depends only on its workload and its seed. `docs/internals/simulator-jobs.md` says what is checked.
+//!
+//! Each node has its own Tokio runtime, or a detached task would outlive its node. Each seed has its own process,
+//! because statics would carry state from one seed to the next.
+//!
+//! **Weak**: timers fire up to 100 ms late. Bodies have at most 64 KiB, because larger ones are hashed on another
+//! thread.
 
 // Layer: time, randomness and the order of events.
 mod report;

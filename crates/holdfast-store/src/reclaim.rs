@@ -2,6 +2,9 @@
 //! new writes, which a full disk refuses.
 //!
 //! Writes wake the thread, and so does a full disk. Without either, it runs no timer.
+//!
+//! Writing the live bodies again as new rows would race with deletions, and fill the journal. So we use parts of fjall
+//! and lsm-tree that their documentation hides, and `rows/merge/tests.rs` fails if an upgrade changes them.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -17,5 +17,5 @@ pub const LEVEL_OF_0_6: u16 = 9;
 pub const FORMAT_LEVEL: u16 = LEVEL_OF_0_6;
 
 /// Members and gateways below this level are refused when they connect, so no feature up to it needs a check. The
-/// stored data of lower levels are still read (decision 108).
+/// stored data of lower levels are still read (rule L8).
 pub const PEER_LEVEL_MIN: u16 = LEVEL_OF_0_5;

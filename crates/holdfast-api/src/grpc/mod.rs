@@ -7,6 +7,11 @@
 //! `holdfast-proto` has the messages. tonic frames messages and calls the methods; sockets,
 //! timeouts and deadlines are our own. Health and reflection need no credentials: a load balancer
 //! has none, and reflection tells nothing that the source does not.
+//!
+//! tonic's own server would need a fourth port, with a second set of limits and logs. Details of errors travel in plain
+//! trailers, because `google.rpc.ErrorInfo` needs another library in most languages. Siblings are an error, because an
+//! empty stream would look like the object. hyper and tonic take some HTTP/2 resets for the end of a body, so we accept
+//! only its end flag, or half a body would be stored.
 
 mod buckets;
 mod chord;

@@ -1,4 +1,4 @@
-//! Turns a request into a record of the audit log and of its bucket's server access log (decision 50).
+//! Turns a request into a record of the audit log and of its bucket's server access log.
 //!
 //! While neither is in use, a request costs one lookup of a setting.
 

@@ -3,6 +3,9 @@
 //! Handlers declare their own paths, parameters and responses. This module adds what they share:
 //! authentication, common errors, and the request id header. `tests/clients/test_openapi.py` checks
 //! a running server against the document.
+//!
+//! The document is derived from the handlers, and the Python client from the document, so that neither falls behind. An
+//! `operationId` is therefore a name that users call.
 
 use std::sync::LazyLock;
 

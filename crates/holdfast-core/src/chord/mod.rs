@@ -12,7 +12,15 @@
 //! checks it. So an outdated ring costs a hop, never a write.
 //!
 //! Stoica et al., SIGCOMM 2001 and ToN 2003, in the form that Zave proved correct ("Reasoning about
-//! identifier spaces", TSE 2017).
+//! identifier spaces", TSE 2017). We differ from Zave in three ways:
+//!
+//! 1. A successor list shrinks when an entry dies. She pads it, but none of her conditions needs that.
+//! 2. Only the node right before a position names its owner. While nodes came and went, answers from a
+//!    list of twenty misdirected 26 to 150 of 10,000 lookups, and those from the first successor at most two.
+//! 3. A new node notifies its predecessor, or lookups would miss it for half a minute.
+//!
+//! `cargo xtask sim --chord` compares path lengths with the papers' figures, and `--storms 1000` checks
+//! Zave's invariant after every step.
 
 pub(crate) mod flaw;
 pub mod lookup;

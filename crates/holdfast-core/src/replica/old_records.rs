@@ -2,6 +2,12 @@
 //!
 //! A merge never replaces a newer version, and can be repeated after a crash. Hints, open uploads and acceptor
 //! states stay aside. The module `salvage` does the same for the disks of other members (rule R6).
+//!
+//! The old rows are never simply compared with other members, because a comparison works both ways, and would undo the
+//! deletions that the disk has forgotten.
+//!
+//! **Weak**: beside a sound home, a write that this home had missed is given up, because it looks like a forgotten
+//! deletion. Where old records return, so do objects that were deleted since.
 
 use alloc::boxed::Box;
 use alloc::format;

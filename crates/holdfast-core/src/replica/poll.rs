@@ -4,6 +4,9 @@
 //! starts over in a new layout. An operation that may stop at a quorum counts votes in a `Tally` instead.
 //!
 //! **Invariant**: each set of members is asked under an id of its own, so a late reply never answers a later request.
+//!
+//! **Weak**: `RollCall`, `GcRequests`, `HalfCheckOp` and `PieceSurvey` also await members, but resend or give up by
+//! other rules, and so keep their own code. A fix here does not reach them.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

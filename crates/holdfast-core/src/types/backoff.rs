@@ -1,6 +1,9 @@
 //! Exponential backoff: when work that has failed is tried again.
 //!
 //! **Invariant**: every pause has an upper limit, so work resumes in bounded time however long its failures have lasted.
+//!
+//! **Weak**: some pauses follow other rules, and keep their own code: those of strays, handovers, surveys, hedges and
+//! lost rounds. A fix here does not reach them.
 
 use crate::types::time::Now;
 

@@ -1,8 +1,11 @@
-//! Secrets that can be replaced while the cluster runs (decision 26).
+//! Secrets that can be replaced while the cluster runs.
 //!
 //! Each has a first value that needs no registry, so a cluster works before any setting can be
 //! written. A replacement writes the new value, and then notes in `replaced/NAME` that it did.
 //! Gateways may read that note, but no setting below `secret/`.
+//!
+//! A replaced value overrules the configuration, or a restart would bring the leaked value back. There is no period in
+//! which both values work, because after a leak that would serve the thief.
 
 use std::sync::Arc;
 

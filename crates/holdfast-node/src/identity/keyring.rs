@@ -2,6 +2,10 @@
 //!
 //! They are those of the founding until the file `identity/keys` exists. That file is the same on
 //! every member, so a copy of it brings any backup of an identity up to date.
+//!
+//! **Weak**: the key of the anti-entropy fingerprints is never replaced, because comparisons would stop until all disks
+//! were read again. Its holder gains no access, but with the right to write could try to hide a difference among its
+//! own rows.
 
 use std::path::Path;
 

@@ -1,5 +1,7 @@
 //! Judges all that a client does outside buckets: operating the cluster, managing its own keys, and asking STS (rule I8).
 //!
+//! A `Deny` of any part of an operator's work takes all of it away, because an operator can give itself any right.
+//!
 //! **Invariant**: no front end calls this. The code that makes an operator, a key or a temporary key does, so every
 //! interface gets the same answer.
 

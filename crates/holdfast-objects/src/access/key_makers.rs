@@ -1,10 +1,14 @@
-//! Records which keys created a user's access key (its *makers*), so that their policies bind it, too (decision 63).
+//! Records which keys created a user's access key (its *makers*), so that their policies bind it, too.
 //!
 //! Each such key has a setting with all its makers, nearest first. So one lookup finds them, also the deleted ones.
+//!
+//! Inspecting policies only when a key is made would miss those that are written later. A maker's own later policy or
+//! revocation does not pass on, or replacing a key would break its successor.
 //!
 //! **Invariant**: the setting is written before its key, and never changes.
 //!
 //! **Weak**: release 0.3.0 neither writes nor reads the setting, so the keys that it made count as an operator's.
+//! A node that has the key but has missed the setting, and reaches no majority, judges the key by its own id.
 
 use std::sync::Arc;
 

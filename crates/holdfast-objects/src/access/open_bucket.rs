@@ -1,6 +1,9 @@
 //! The proof that a client's rights in a bucket were checked.
 //!
 //! **Weak**: the proof names no action or key. A handler must still open the bucket for the action that it performs.
+//! Some facts need no proof, so only the handler's own check protects them: the rows, configurations and counts of
+//! buckets, users, providers with their client secrets, the names of versions and encryption keys, and the state of
+//! backups, the audit log and the cluster.
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -1,5 +1,8 @@
 //! Limits what an unsigned request (a *stranger*) may do, whatever policies and ACLs allow.
 //!
+//! The switch is set for each bucket, because one for the cluster would open every bucket whose old policy allows
+//! writes to everybody. Owning an object gives a stranger no right to read it, or every drop box would be public.
+//!
 //! **Invariant**: a stranger changes nothing until an operator has turned on unsigned writes for the bucket, and never
 //! changes the bucket itself or removes a version. So neither an upgrade nor a team opens the cluster's disks to
 //! everybody.

@@ -1,5 +1,8 @@
 //! What a front end needs for requests that are encrypted with the secret of their client, as those of MinIO's admin
-//! API are. A node has that secret. A gateway does not, and forwards the request to a node (decision 84).
+//! API are. A node has that secret. A gateway does not, and forwards the request to a node.
+//!
+//! A node never derives the key for a gateway, because a thief with the gateway token could then decrypt any recorded
+//! request.
 
 use std::sync::Weak;
 use std::time::Duration;

@@ -1,7 +1,11 @@
-//! Decides when a version was written, for all that look into the past or age a version (rule D1, decision 106).
+//! Decides when a version was written, for all that look into the past or age a version (rule D1).
 //!
 //! A version's tick lies above that of the version which it replaced. If its date is earlier than its tick, either its
 //! own clock was behind, or an earlier one was ahead. Only a tick that no right clock has reached proves the latter.
+//!
+//! Only a write whose tick is far ahead of the clock stores a date, because a date in every write would cost 28 bytes.
+//! A future date is not shown as the present time (RFC 9110 §8.8.2.1), because the object would then always be newer
+//! than the file that should replace it.
 //!
 //! **Weak**: once the tick of a clock that was ahead has passed, the writes above it count as made at that time.
 

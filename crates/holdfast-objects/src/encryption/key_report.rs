@@ -1,5 +1,9 @@
 //! What a server reports about its master key, and whether the members' reports allow a replacement.
 //!
+//! The core needs no key, so without these reports a cluster could look healthy while no encrypted object can be read.
+//! A node with a wrong key still starts, because unencrypted buckets must stay up, and some node must run to give the
+//! key up.
+//!
 //! **Invariant**: a replacement locks out no member that is up, and a key that a member can still use
 //! is never given up.
 //!

@@ -4,6 +4,9 @@
 //! jobs, and `hooks.rs` calls them from the path of a request.
 //!
 //! A feature uses only its own group and those before it, which `cargo xtask tidy` checks.
+//!
+//! Features lie above the path of a request, or the ban on cycles would spread each over many modules. The hooks have
+//! one implementation, which shows the order of all effects. A registry of plug-ins would hide that order.
 
 // Layer: features that need none of the later groups.
 mod attribute_move;

@@ -169,8 +169,8 @@ const KEYS: &[Row] = &[
     ("minio:RequestObjectTag/", Fact::Write(WriteFact::RequestTag), Text, TAG),
 ];
 
-/// The feature that Holdfast lacks for `aws:PrincipalTag/`: users can have tags, but policies cannot read them
-/// (decision 92).
+/// The feature that Holdfast lacks for `aws:PrincipalTag/`: users can have tags, but policies cannot read them.
+/// Evaluating them would make stored `Allow` statements match that have never matched before.
 pub(super) const PRINCIPAL_TAGS: &str = "tags that policies can read on users";
 
 /// The condition keys that no request has: their names, their actions, and the feature that Holdfast lacks.

@@ -1,5 +1,5 @@
 //! Judges an access key that a user has created also as each key in its chain of creators (its makers), so that a new
-//! id gains no rights (decision 63).
+//! id gains no rights.
 //!
 //! **Invariant**: a statement denies what it would deny to any maker, and allows only what it would allow to all. The
 //! exception is a statement that spells out the key's id. A user cannot choose an id that a policy has, so its author

@@ -1,5 +1,9 @@
 //! Signature Version 2, in presigned URLs and browser forms, which boto3 and the aws command line still make by
-//! default. MinIO mode also accepts it in `Authorization` (decision 4).
+//! default. MinIO mode also accepts it in `Authorization`.
+//!
+//! SigV2 covers neither body, region nor service, but refusing it would break a newcomer's first presigned URL. It can
+//! go once those clients presign with SigV4. It is refused in a presigned DELETE on a bucket, because the holder could
+//! remove a sub-resource and so get another operation.
 
 use http::Method;
 
@@ -130,7 +134,7 @@ fn strings_to_sign(request: &S3Head, date: &str) -> Vec<String> {
 
 /// Refuses sub-resources that SigV2 does not sign, because the holder of a URL could add one, and turn a `CreateBucket`
 /// into a `PutPublicAccessBlock`. The parameters of listings are not signed either, but refusing them would protect
-/// nothing: the holder could remove a `prefix` just as well (decision 4).
+/// nothing: the holder could remove a `prefix` just as well.
 fn refuse_unsigned_sub_resources(request: &S3Head) -> S3Result<()> {
     for (name, value) in request.query.iter() {
         if lists(SUB_RESOURCES, name, value) && !lists(SIGNED_PARAMETERS, name, value) {

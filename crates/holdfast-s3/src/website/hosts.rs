@@ -1,5 +1,8 @@
 //! The host names under which the S3 port serves websites instead of S3.
 //!
+//! Websites have no port of their own, because every deployment would have to open it. A gateway with `--website-host
+//! '*'` serves as such a port.
+//!
 //! **Invariant**: only the operator's settings make a host name a website's. Otherwise a team could name a bucket like
 //! the S3 endpoint, and answer the requests of all other teams.
 

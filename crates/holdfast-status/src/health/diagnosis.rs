@@ -1,4 +1,7 @@
-//! Folds the findings into three lines: what broke, what is at risk, and what to do (decision 71).
+//! Folds the findings into three lines: what broke, what is at risk, and what to do.
+//!
+//! Two dead disks cause hundreds of words of findings, most of them consequences. Dead members come first, so that a
+//! lasting finding hides no new failure.
 //!
 //! **Invariant**: a finding that needs action is the problem, or is listed among the others, or is a consequence of
 //! a cause that is shown.

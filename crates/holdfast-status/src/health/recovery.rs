@@ -1,5 +1,8 @@
-//! Chooses the safest next step after a failure. The status names it, and `holdfast recover` carries it out
-//! (decision 71). `steps.rs` and `proposal.rs` have the wording.
+//! Chooses the safest next step after a failure. The status names it, and `holdfast recover` carries it out.
+//! `steps.rs` and `proposal.rs` have the wording.
+//!
+//! Giving up needs a flag of its own, or a script's `recover --yes` would lose data on the day of a second failure. A
+//! proposal's id hashes the layout's stamp, the step and its members, so a second failure voids it.
 //!
 //! **Invariants**: a step gives up writes only beyond the budget (rules T1, R5) or without a majority, and then says so.
 //! No step removes a spare, a member that is up, or one in maintenance whose disk has not been swapped.

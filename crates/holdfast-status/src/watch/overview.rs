@@ -1,4 +1,4 @@
-//! Computes the overview: what the cluster stores, how much more fits, and its load in the last day (decision 49).
+//! Computes the overview: what the cluster stores, how much more fits, and its load in the last day.
 //!
 //! Members save their load only every five minutes. So they are first asked to save it now, and the graphs reach up to
 //! the present. Gateways get no datagrams, so their requests appear some minutes later.

@@ -1,4 +1,4 @@
-//! Gathers the load of all members for `holdfast top` (decision 49).
+//! Gathers the load of all members for `holdfast top`.
 //!
 //! A member measures only while some member has asked it lately. It then sends the heaviest entries of each window to
 //! those that asked, in as many datagrams as that takes.

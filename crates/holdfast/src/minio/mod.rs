@@ -1,6 +1,11 @@
-//! Translates MinIO's command line and variables into Holdfast's settings (decision 81, `docs/reference/minio.md`).
+//! Translates MinIO's command line and variables into Holdfast's settings (`docs/reference/minio.md`).
 //!
 //! *MinIO mode* applies if the program is called `minio`, or if `server` is given a directory without `--data`.
+//!
+//! The node lives in `DIR/.holdfast`, because any other directory may stand for a bucket. There are no default
+//! credentials, because the S3 port listens on all interfaces. MinIO's data are not imported unasked, because that
+//! needs as much room again. MinIO's paths for metrics answer 404, because our series have other names, and a
+//! successful scrape would silence every alert.
 //!
 //! **Invariants.** No lower module asks whether this mode is on. The translation writes nothing, so whatever it refuses
 //! leaves the volume as it was. Outside the mode, MinIO's variables never stop a start and never move the data.

@@ -3,7 +3,7 @@
 //! Their paths are also those of objects in a bucket named `minio`. So a probe counts only without a
 //! signature, and the admin API only from MinIO's admin client or while there is no such bucket.
 //!
-//! The admin API only translates to users, groups, policies, keys, quotas and webhooks (decision 84). `admission`
+//! The admin API only translates to users, groups, policies, keys, quotas and webhooks. `admission`
 //! authenticates a request, `calls` names its handler, and `service` runs that, with the help of `sealing` and `queue`
 //! if a body is encrypted.
 

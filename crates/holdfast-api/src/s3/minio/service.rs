@@ -1,5 +1,5 @@
 //! Carries out a MinIO admin call: decrypts its body, runs its handler, and encrypts the answer. A gateway forwards an
-//! encrypted call to a node, which does the same (decision 84).
+//! encrypted call to a node, which does the same.
 //!
 //! **Invariant**: the client is authorized again after each wait, so a delayed request ends with its key's rights.
 

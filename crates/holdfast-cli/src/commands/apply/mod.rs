@@ -1,9 +1,14 @@
-//! `apply` makes a cluster match a declared file, and `export` writes that file (decision 51).
+//! `apply` makes a cluster match a declared file, and `export` writes that file.
 //!
 //! The file and the cluster are read into one form, and compared. The difference is checked whole, shown, and only
 //! then carried out. Nothing is remembered between two runs.
 //!
+//! Steps take rights away before they grant any, and a second run completes an interrupted one. A state file could be
+//! lost or stale. A controller in the nodes would undo an operator's emergency change, and would need the secrets at
+//! all times.
+//!
 //! **Weak**: a change that somebody else makes between the preview and the last step may be overwritten.
+//! Nodes return salted hashes of their secrets, so an operator can test guesses against a weak one.
 
 mod cautions;
 mod checks;

@@ -1,7 +1,13 @@
-//! `setup`: gives this machine an operator's shell, a nightly backup, and copies of the nodes' identities (decision 90).
+//! `setup`: gives this machine an operator's shell, a nightly backup, and copies of the nodes' identities.
+//!
+//! Shell and backup sign with the root key. A user of their own would be one more secret, and `apply --prune` would
+//! delete it. Identities are not fetched over REST, because whoever has the root key could then speak as a node.
 //!
 //! **Invariants.** Nothing is written before the cluster has accepted the root key. A backup key is never replaced, so
 //! the command may be repeated. No file has the admin token, so its replacement breaks nothing here.
+//!
+//! **Weak**: a root key that is replaced elsewhere, such as in the console, stops the nightly backup until `setup` is
+//! repeated.
 
 mod files;
 

@@ -1,6 +1,9 @@
 //! The table of the comparisons that this node wants (rule A1), with one entry for each member, kind of data and
 //! reason.
 //!
+//! Records and chunks are compared apart, because chunks can take hours. A comparison is never resumed after a dropped
+//! link, because the member may have missed writes in the ranges that were done.
+//!
 //! **Invariants**: at most one comparison of records and one of chunks runs with each member. A comparison *serves* a
 //! reason only if that has held, without an obstacle, ever since the comparison began. A reason that outlasts its
 //! comparison is retried with backoff, whatever has gone wrong.

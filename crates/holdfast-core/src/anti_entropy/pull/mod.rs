@@ -3,8 +3,14 @@
 //! A comparison or a handoff makes an [`offer`] of a page of records to the home. There a [`PullOp`] fetches them from
 //! the holder, in batches that [`serve`] answers. A pull claims the keys of its batch in [`Pulls`], so no two fetch the same key.
 //!
+//! Offers and fetches are batches, because several messages for each key would double the traffic of small objects. A
+//! fetch carries contexts, because two digests do not say which copy is newer.
+//!
 //! **Invariants.** A pull confirms a record only if the home has synced one with the offered digest. It resolves no
 //! doubt: whatever it cannot confirm is left to a read repair, or to the delivery of the whole hint.
+//!
+//! **Weak**: batches use little of a link that is both fast and long. A hint that the home has already replaced is
+//! still sent whole.
 
 pub(super) mod offer;
 pub(crate) mod serve;

@@ -4,6 +4,9 @@
 //! encoding of its type, unless `as` names another [`Encoding`]. The compiler refuses a table that omits a field or a
 //! variant.
 //!
+//! Formats are not derived from the types, because the order of a declaration would then become part of what users have
+//! stored. Formats that reorder or pack their fields, such as records and layouts, keep a writer and a reader.
+//!
 //! **Weak**: a table does not repeat the type of a field. If that type changes, only the golden files notice.
 
 use crate::wire::format::encoding::Encoding;

@@ -1,10 +1,14 @@
 //! Creates, changes and deletes users, groups, named policies and access keys. REST, MinIO's admin API and AWS's IAM API
 //! only translate their requests into these calls, so every rule of a change is here (rules I1 to I7).
 //!
+//! A user's policies are not copied into its keys, because one change would take many rounds, and a crash would leave
+//! keys with old rights. A user never changes between tenant and shared, because that would hand over buckets.
+//!
 //! **Invariants.** A change holds on every node and gateway when it returns. A change of several rows writes them in an
 //! order in which a crash grants nothing, and repeating the change completes it.
 //!
 //! **Weak**: servers do not coordinate their counts, so each can create one user, group or policy beyond the limit.
+//! Bucket policies and ACLs name users without their stamps, so they also apply to a later user of the same name.
 
 // Layer: errors, and the edits of one row, which are pure functions.
 mod edits;

@@ -1,8 +1,11 @@
-//! Keeps the master key wrapped by the transit engine of Vault or OpenBao (decision 99).
+//! Keeps the master key wrapped by the transit engine of Vault or OpenBao.
 //!
 //! The registry stores Vault's ciphertext of the master key in front of the wrapped cluster keys. `transit.rs` calls
 //! Vault, `fault.rs` classifies its failures, `watch.rs` unwraps the key into memory and checks it again, and
 //! `replace.rs` moves the cluster to a new one.
+//!
+//! A server starts without Vault, because Vault may keep its own data in this cluster. We never create the transit key,
+//! because a misspelt name would silently make a key that nobody backs up.
 //!
 //! **Invariants**
 //! - Only the watch task, a replacement and `--check` call Vault. A request waits at most for the first attempt to

@@ -1,10 +1,12 @@
-//! Stores the audit log in a hidden bucket, searches it, and delivers it and the server access logs of buckets
-//! (decision 50).
+//! Stores the audit log in a hidden bucket, searches it, and delivers it and the server access logs of buckets.
 //!
 //! [`setting`] says what is recorded, and `trail.rs` collects the facts of one request. `recording.rs` puts the records
 //! into the server's buffer (`buffer.rs`), which `writer.rs` empties into batches (`batch.rs`) and into `bucket_logs.rs`.
 //! [`search`] reads the batches, and skips those that `name_filter.rs` rules out. [`target`] turns the log on and off,
 //! and sends a batch to its bucket or webhook. `jobs.rs` delivers the batches, and deletes those that have expired.
+//!
+//! No request waits for its record, because a full disk would then stop all reads. A file on each node would lack dead
+//! nodes and gateways, and an index by key would cost a replicated write for each record.
 //!
 //! **Invariant**: no client can write to the hidden bucket, so a search shows no forged record. Writes of the log have
 //! no caller, and so are not recorded themselves.

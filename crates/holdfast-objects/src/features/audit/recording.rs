@@ -1,4 +1,4 @@
-//! Accepts records for the audit log and for server access logs from requests and jobs (decision 50).
+//! Accepts records for the audit log and for server access logs from requests and jobs.
 //!
 //! **Invariant**: recording never waits, and never fails a request.
 

@@ -1,4 +1,4 @@
-//! Gives a replica the settings of its origin and chosen access keys, from the documents that a backup reads (decision 72).
+//! Gives a replica the settings of its origin and chosen access keys, from the documents that a backup reads.
 //!
 //! **Invariants.** Everything is checked before the first write, and a copy may be repeated. Keys are stored last, so the
 //! bucket's policy binds them from the start.

@@ -14,7 +14,14 @@
 //! | `job.rs` | runs the passes, and verifies a bucket |
 //! | `admin.rs` | begins, steers and finishes an import |
 //!
+//! A copy by an S3 client would lose versions, dates, ETags and locks, and would race with the clients that have
+//! already moved. Keys that the source's listing lacks are checked by a get, because MinIO hides keys, and SeaweedFS
+//! sorts by folder.
+//!
 //! **Invariant**: Holdfast never writes to the source.
+//!
+//! **Weak**: minIO's SSE-KMS objects are read twice, because their ETag is no digest. Their copy begins again after a
+//! crash, because notes of parts would reveal their digests.
 
 pub mod activity;
 mod admin;

@@ -2,6 +2,10 @@
 //! what is stored, and [`users`] has the limits of users. `markers.rs` bounds delete markers, and `log_room.rs` what
 //! strangers add to access logs. `neighbours.rs` shares measurements within a host, and `meters.rs` keeps them.
 //!
+//! Above the quota, an overwrite may be as large as the key's largest value. If it could be as large as their sum,
+//! racing writes could double a key again and again. Open uploads do not count as objects, or a bucket at its quota
+//! could not be overwritten in parts.
+//!
 //! **Invariant**: the writes through one server do not exceed a quota, however many run at once. The
 //! exception is an overwrite in parts, which needs room for the old object and the parts together.
 //!

@@ -1,8 +1,11 @@
 //! Stores the load of the last day and the stored bytes of the last weeks in a hidden bucket, so that they survive
-//! restarts and every server shows the same (decision 49).
+//! restarts and every server shows the same.
 //!
 //! Each run of a server writes a record of its own for each day (`day_record.rs`), so no write conflicts with another.
 //! `stored_bytes.rs` has the one record that all share. If two servers write it at once, one sample is lost.
+//!
+//! A file on each node would lack the history of dead nodes and of gateways. The hidden bucket has no stand-ins, and
+//! the health summary ignores it, or it would cause hints and findings that no client has caused.
 //!
 //! **Invariant**: a server that has had no request for an hour has no timer here, and writes nothing.
 //!

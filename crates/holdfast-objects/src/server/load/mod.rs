@@ -1,4 +1,4 @@
-//! Counts the requests that name a bucket, for the metrics, `holdfast top` and the usage history (decision 49).
+//! Counts the requests that name a bucket, for the metrics, `holdfast top` and the usage history.
 //!
 //! `by_bucket.rs` has the counters that are always on. `hitters.rs` has the tables of `holdfast top`, which exist only
 //! while somebody watches. Requests that name no bucket, such as scrapes and health checks, are not counted, so an

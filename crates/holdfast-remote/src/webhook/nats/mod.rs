@@ -1,8 +1,11 @@
-//! Publishes the messages of a webhook to NATS (decision 101), by its [client protocol].
+//! Publishes the messages of a webhook to NATS, by its [client protocol].
 //!
 //! For each server, one task owns one connection, on which many messages are in flight. It connects when a message waits.
 //! A message that fails goes to the next server, because any failure may be one server's: it can be cut off from its
 //! cluster, or have other limits and permissions. Once all have failed, the caller's queue repeats the message.
+//!
+//! We do not use `async-nats`: version 0.53 has 29,000 lines and brings 26 further crates, and its reconnection and
+//! buffers would repeat what the queue does.
 //!
 //! **Invariants.** With JetStream, only a stream's acknowledgement confirms a message. Connections go only to the servers
 //! in the URL, never to those that a server advertises.

@@ -1,4 +1,4 @@
-//! Scrubs all pieces in the order in which they lie on the disk, one bounded step at a time (decision 74).
+//! Scrubs all pieces in the order in which they lie on the disk, one bounded step at a time.
 //!
 //! 1. A pass over the index adds up the entries of each segment (`segment_sums.rs`).
 //! 2. Each segment that has entries is read from front to back (`scan.rs`). A record with a damaged body is

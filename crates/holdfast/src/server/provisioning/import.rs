@@ -3,6 +3,8 @@
 //! The command is a child process, because this library must not use the crate of the client commands. Its lines go to
 //! the log.
 //!
+//! Liveness probes pass meanwhile, because closed ports would get every long import killed.
+//!
 //! **Invariants.** Clients are first let in when the command says that all buckets and keys exist, or has succeeded. From
 //! then on the cluster asks the command for what it has not copied yet (rule M6).
 //!

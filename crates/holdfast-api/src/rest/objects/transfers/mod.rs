@@ -3,6 +3,12 @@
 //! Any node tells a client where the chunks of an object are, or which nodes should receive the
 //! parts of an upload ([`plan`]), with a [`grant`] for each part. The client then reads or sends
 //! the part at these nodes ([`part`]). The grant is its only credential.
+//!
+//! A large file that enters through one node would otherwise cross the network twice. Uploads are still begun, listed
+//! and completed over S3, so resuming and garbage collection need nothing new. A grant names no part id, because a
+//! grant that is used twice would then write different bytes under one name.
+//!
+//! **Weak**: the receiver of a very large part is a home of only its first chunks.
 
 mod grant;
 pub(crate) mod part;

@@ -1,6 +1,9 @@
-//! `import DIR`: imports the directory of a stopped MinIO, from the preview to the finish (decision 82).
+//! `import DIR`: imports the directory of a stopped MinIO, from the preview to the finish.
 //!
 //! The command serves the directory as an S3 store, and the cluster imports that like any other remote.
+//!
+//! So versions, locks and the verification have one implementation, and no node needs a parser for MinIO's files.
+//! Converting the directory in place would leave no way back.
 //!
 //! **Invariant**: only a few damaged files, which MinIO could not serve either, stay behind without a word of
 //! `--leave-out`. The command then fails, but finishes first, because an unfinished bucket needs its source for every get.

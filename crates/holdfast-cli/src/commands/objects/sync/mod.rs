@@ -3,6 +3,10 @@
 //! Both sides are listed completely, then compared, then what differs is copied. With `--delete`,
 //! files that only the target has are deleted last, and only if everything before succeeded. If the
 //! source is empty, nothing is deleted, because its name is probably wrong. A prefix may be that of a remote.
+//!
+//! Only the content proves that two sides are equal (rule J5). Copying whatever cannot be proved equal would add
+//! versions in every run. The source's ETag in the copy's metadata would prove nothing, because programs that rewrite
+//! an object often keep its metadata.
 
 mod compare;
 mod deletions;

@@ -7,6 +7,10 @@
 //! | copy the rest | demoted | demoted |
 //! | replicate again | takes writes | demoted |
 //!
+//! Replicating in the other direction would shorten the pause, but would bring back all that the origin has removed. A
+//! replaced object is saved in a new bucket, because under a prefix the bucket's policy could expose it, and its
+//! lifecycle rules could destroy it.
+//!
 //! **Invariant**: the command stores nothing itself. The two buckets show how far it has come, so it can be run again.
 //!
 //! **Weak**: no site takes writes during the last comparison, which lists both buckets. The origin's queue is held in memory.
