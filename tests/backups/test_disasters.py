@@ -1,4 +1,4 @@
-"""Causes each disaster of docs/operate/disasters.md, and runs the commands of that page word for word."""
+"""Causes each disaster of docs/operate/disasters.md and failure.md, and runs their commands word for word."""
 
 import secrets
 import shutil

@@ -500,7 +500,9 @@ impl FindingKind {
             }
             Self::RestoreUnfinished => "a restore has not ended",
             Self::BackupOld => "the last complete backup is too old",
-            Self::PastKeyExpiring => "a [key that sees the past](../use/versions.md) ends within a day, or has ended",
+            Self::PastKeyExpiring => {
+                "a [key that sees the past](../use/versions.md#a-key-that-sees-the-past) ends within a day, or has ended"
+            }
             Self::DiskLow => "less than 10 % of a disk is free",
             Self::DiskSizeUnknown => "a [file system](disks.md#file-systems) reports no size, so no reserve is kept",
             Self::GarbageBacklog => "the [cleanup](maintain.md#disk-space) is two hours late",
