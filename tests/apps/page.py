@@ -17,7 +17,7 @@ def code_under(heading: str) -> str:
 
 
 def tested_applications() -> list[str]:
-    tested = TEXT[TEXT.index("\n## Backups") : TEXT.index("\n## Tried, but not in the test")]
+    tested = TEXT[TEXT.index("\n## restic, pgBackRest and the like") : TEXT.index("\n## Tried, but not in the test")]
     return re.findall(r"^### (.+)", tested, re.MULTILINE)
 
 
