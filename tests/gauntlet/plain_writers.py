@@ -3,7 +3,7 @@
 A write gets three attempts under one request id (rule D7), on the client's side of all cut links. If they all fail although the
 same two nodes were available throughout, P2 is broken. A read may fail or be outdated, but must return a body that was written.
 
-Two cases are *fenced* off, because docs/internals/protocol.md does not promise them. A key is not written while an earlier request
+Two cases are *fenced* off, because docs/internals/protocol does not promise them. A key is not written while an earlier request
 may still reach a frozen or cut-off node, nor until all clocks have passed a write that a shifted clock has dated.
 """
 

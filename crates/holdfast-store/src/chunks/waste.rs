@@ -83,11 +83,12 @@ impl Waste {
         self.lacks_holes.store(true, Ordering::Relaxed);
     }
 
-    /// Schedules a round for segments whose index entries have become fewer.
+    /// Schedules a round for segments whose index entries have become fewer. It does so also without any, because a
+    /// round that is running may leave some.
     pub(super) fn note(&self, segments: impl IntoIterator<Item = SegmentNumber>) {
         let mut state = self.state.lock();
         state.segments.extend(segments);
-        if !state.is_due && !state.segments.is_empty() {
+        if !state.is_due {
             state.is_due = true;
             self.changed.notify_one();
         }

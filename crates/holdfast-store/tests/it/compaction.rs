@@ -14,7 +14,7 @@ use holdfast_store::{Observer, Options, SharedObserver, WhichSync};
 
 use crate::damage::forget_entries;
 use crate::power_cut::Shadow;
-use crate::subject::{OnDisk, Subject, TempDir, chunk, cut, fragment};
+use crate::subject::{OnDisk, Recorder, Subject, TempDir, chunk, cut, fragment, open_engine};
 use crate::workload::Dice;
 
 const PIECE_BYTES: usize = 128 << 10;
@@ -262,7 +262,11 @@ fn survives_power_cuts(skip_sync: Option<WhichSync>) -> bool {
     subject.close();
     let images = cuts.images.lock().expect("unpoisoned").take().expect("saved");
     assert!(images.len() >= 8, "{} power cuts", images.len());
-    (images.iter()).all(|image| is_whole(&mut OnDisk::at(&image.join("data"), options(false)), &kept))
+    images.iter().map(|image| image.join("data")).all(|directory| {
+        let recorder = Arc::new(Recorder::default());
+        let opened = open_engine(&directory, options(false), recorder.clone());
+        opened.is_ok_and(|engine| is_whole(&mut OnDisk::around(engine, recorder, &directory), &kept))
+    })
 }
 
 #[test]

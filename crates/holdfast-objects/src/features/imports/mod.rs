@@ -20,7 +20,7 @@
 //!
 //! **Invariant**: Holdfast never writes to the source.
 //!
-//! **Weak**: minIO's SSE-KMS objects are read twice, because their ETag is no digest. Their copy begins again after a
+//! **Weak**: MinIO's SSE-KMS objects are read twice, because their ETag is no digest. Their copy begins again after a
 //! crash, because notes of parts would reveal their digests.
 
 pub mod activity;
