@@ -4,8 +4,10 @@ The operator has a namespace too, and reaches every machine. After the first dis
 """
 
 import random
+import subprocess
 import time
 from contextlib import ExitStack, suppress
+from functools import partial
 from http.client import HTTPException
 
 from damage import files
@@ -36,9 +38,12 @@ class SitesWorld(World):
         self.exits.enter_context(self.network.inside(operator))
         # The site of each machine, the cut directions between machines, the running clones, and the machine of each moved disk.
         self.sites, self.cuts, self.clones, self.moved = {}, set(), [], {}
+        self.firewalls = self.exits.enter_context(ExitStack())
         super().__init__(shape, binary, home, port_base, log)
         faults = {"cut": self.cut, "cut-one-way": self.cut_one_way, "isolate": self.isolate, "clone": self.clone}
         faults |= {"move": self.move, "fall-back": self.fall_back, "move-disk": self.move_disk}
+        # Only scripted stories have these.
+        faults |= {f"cut-{protocol}": partial(self.cut_protocol, protocol) for protocol in ("udp", "tcp")}
         self.own_faults = {verb: lambda run, _step, fault=fault: self.strike(run, fault) for verb, fault in faults.items()}
         self.own_hands = {
             "check_network": lambda *_: (lambda: self.set_cuts(set())) if self.cuts else None,
@@ -95,6 +100,7 @@ class SitesWorld(World):
 
     def set_cuts(self, cuts):
         self.cuts = cuts
+        self.firewalls.close()
         cut_sites = {(self.sites[one], self.sites[other]) for one, other in cuts}
         self.network.links.is_cut = [[(one, other) in cut_sites for other in self.network.sites] for one in self.network.sites]
         self.network.exchange()
@@ -114,6 +120,16 @@ class SitesWorld(World):
         """Nothing of `one` arrives at `other`, which therefore cannot tell that the other direction works."""
         self.set_cuts(self.cuts | {(one, other)})
         return lambda host, status: self.is_cut_named(host, status) and (host == other or all(cut["is_one_way"] for cut in status["cuts"]))
+
+    def cut_protocol(self, protocol, one, other):
+        """A firewall blocks only the datagrams, or only the connections, between two machines."""
+        self.cuts = {(one, other), (other, one)}
+        for sender, receiver in self.cuts:
+            ip, address = [*self.network.wrapper(self.sites[sender]), "ip", "rule"], self.network.address(self.sites[receiver])
+            rule = ["to", address, "ipproto", protocol, "blackhole"]
+            subprocess.run([*ip, "add", *rule], check=True)
+            self.firewalls.callback(subprocess.run, [*ip, "del", *rule], check=True)
+        return self.is_cut_named
 
     def isolate(self, one, _other):
         self.set_cuts(self.cuts | {ends for other in self.machines if other != one for ends in ((one, other), (other, one))})

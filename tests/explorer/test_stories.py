@@ -58,6 +58,9 @@ STORIES = [
     # The witness promised the loss of a host beside a cut, and each server advised replacing the other.
     pytest.param("witness-sites 1: cut", marks=SOAK),
     pytest.param("sites 2: cut-one-way", marks=SOAK),
+    # A third member relayed the gossip, so the status did not name the cut.
+    pytest.param("sites 7: cut-udp", marks=SOAK),
+    pytest.param("sites 8: cut-tcp", marks=SOAK),
     # The site that was cut off advised giving up the two others.
     pytest.param("sites 3: isolate", marks=SOAK),
     # The status said that all nodes were up while two processes evicted each other. The others then kept the clone's address.
