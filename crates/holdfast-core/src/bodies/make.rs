@@ -102,7 +102,7 @@ fn note_unmade(step: &mut ReplicaStep<'_>, id: PieceId) {
 pub(super) enum MakeCause<'a> {
     /// Another member, which holds the listed pieces of the chunk, wants this node to make its own piece.
     Named(&'a [StoredPiece]),
-    /// This node holds the requested piece already, but has found it damaged.
+    /// This node has found its piece damaged, or retries a piece that it could not make.
     Damaged,
 }
 
@@ -411,6 +411,10 @@ impl MakePieceOp {
     fn fail(&self, step: &mut ReplicaStep<'_>, refusal: Refusal) -> Progress {
         let id = self.wanted.id;
         note_unmade(step, id);
+        // A handover asks again for every piece that moves, and keeps to the throttle (rule K5).
+        if refusal == Refusal::Absent && self.lane == MakeLane::Repairs {
+            step.chunks_mut().pieces_mut().note_out_of_reach(self.wanted);
+        }
         // A piece that only had an I/O error may be sound, and may be the only one that can complete its stripe.
         if step.chunks().pieces().is_doubted(id) && !step.chunks().is_reading(id) {
             step.chunks_mut()

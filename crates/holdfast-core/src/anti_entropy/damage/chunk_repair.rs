@@ -177,6 +177,21 @@ impl ChunkRepairOp {
         if step.anti_entropy.chunk_repairs.next_look_us <= step.now().mono_us {
             step.anti_entropy.chunk_repairs.next_look_us = step.now().after_ms(LOOK_EVERY_MS);
             Self::retry_damaged(step);
+            Self::retry_out_of_reach(step);
+        }
+    }
+
+    /// Tries again to make pieces whose sources were unreachable, because each counts as a loss until it is made or found
+    /// to be short (rule T1). Only a survey that every member answers can find that (rule E7).
+    fn retry_out_of_reach(step: &mut AntiEntropyStep<'_>) {
+        if step.layout().members().iter().all(|member| step.is_up(member.id)) {
+            for _ in 0..CHUNK_REPAIRS_MAX {
+                let Some(wanted) = step.chunks_mut().pieces_mut().take_out_of_reach() else {
+                    return;
+                };
+                let op = step.new_op();
+                step.ask_about_piece(step.me(), op, PieceRequest::Remake(wanted));
+            }
         }
     }
 

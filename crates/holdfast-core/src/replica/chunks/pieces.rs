@@ -13,6 +13,7 @@ use crate::types::erasure::{Piece, PieceId, PieceRange, PieceStats, WHOLE_CHUNK}
 use crate::types::ids::{ChunkId, NodeId, Partition};
 use crate::types::member::facts::PieceFacts;
 use crate::types::storage::{ReadError, Space, Storage, Visit, WriteSeq};
+use crate::wire::piece_message::WantedPiece;
 
 /// The most damaged pieces, and the most unmade ones, that are remembered. Reads and comparisons find the rest again.
 const REMEMBERED_MAX: usize = 16_384;
@@ -61,6 +62,8 @@ pub(crate) struct PieceWork {
     /// The pieces beyond repair whose chunk no object or upload named at their last repair. They count as no damage.
     unneeded: BTreeSet<(ChunkId, Piece)>,
     unmade: BTreeSet<(ChunkId, Piece)>,
+    /// The unmade pieces whose sources were unreachable. Nobody asks for such a piece again if its upload has failed.
+    out_of_reach: BTreeMap<(ChunkId, Piece), WantedPiece>,
     short: BTreeSet<ChunkId>,
 }
 
@@ -137,7 +140,10 @@ impl PieceWork {
         remember(&mut self.damaged, id)
     }
 
+    /// Records that too few pieces are left to make this one. It no longer counts as unmade, because a holder of the
+    /// other pieces reports the chunk if an object names it (rule E7).
     pub(crate) fn note_beyond_repair(&mut self, id: PieceId) {
+        self.unmade.remove(&(id.chunk, id.piece));
         if self.is_damaged(id) {
             remember(&mut self.beyond_repair, id);
         }
@@ -171,6 +177,19 @@ impl PieceWork {
 
     pub(crate) fn note_unmade(&mut self, id: PieceId) {
         remember(&mut self.unmade, id);
+    }
+
+    pub(crate) fn note_out_of_reach(&mut self, wanted: WantedPiece) {
+        if self.out_of_reach.len() >= REMEMBERED_MAX {
+            self.out_of_reach.pop_first();
+        }
+        self.out_of_reach.insert((wanted.id.chunk, wanted.id.piece), wanted);
+    }
+
+    /// Takes the next piece that is still unmade because its sources were unreachable. Damaged ones have their own retries.
+    pub(crate) fn take_out_of_reach(&mut self) -> Option<WantedPiece> {
+        let mut noted = core::iter::from_fn(|| self.out_of_reach.pop_first());
+        Some((noted.find(|(piece, _)| self.unmade.contains(piece) && !self.damaged.contains(piece)))?.1)
     }
 
     pub(crate) fn note_short(&mut self, chunk: ChunkId) {

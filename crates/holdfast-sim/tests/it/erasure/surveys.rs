@@ -103,6 +103,25 @@ fn the_rest_of_a_failed_upload_holds_up_no_drain() {
     });
 }
 
+/// A home tried to make its fragment of a failed upload while a member was away. Nobody asked it again, so it counted as
+/// a lost disk until the sweep, and the status said that the cluster could afford no loss.
+#[test]
+fn the_rest_of_a_failed_upload_stops_counting_as_a_loss_once_all_members_are_back() {
+    must_hold(coded::<2, 2, 4>(None), |cluster, [a, b, c, away]| {
+        write(cluster, a);
+        [b, c, away].into_iter().for_each(|home| erase(cluster, home));
+        cluster.isolate(away);
+        cluster.repair(a);
+        let missing = |cluster: &SmallCluster| [b, c].map(|home| cluster.nodes[home].0.piece_stats().missing);
+        wait_for(cluster, |cluster| missing(cluster) == [1, 1]);
+        cluster.pass_ms(60_000);
+        assert_eq!(missing(cluster), [1, 1], "the absent member may have a fragment");
+        [a, b, c].into_iter().for_each(|other| cluster.join(away, other));
+        cluster.pass_whole_ms(30_000);
+        missing(cluster) == [0, 0]
+    });
+}
+
 #[test]
 fn a_short_chunk_of_an_object_is_reported_and_its_fragment_moves() {
     let (mut cluster, roles) = coded::<2, 1, 4>(None);
