@@ -90,9 +90,11 @@ fn made(step: &ReplicaStep<'_>, digest: ChecksumsDigest) -> MakeOutcome {
 }
 
 /// Records a piece that this node could not make (rule T1). Without codes, a refill, a handover or the holder's
-/// worklist shows that a copy is missing, and a disk that is merely full must not look damaged.
+/// worklist shows that a copy is missing, and a disk that is merely full must not look damaged. A client may have
+/// written the piece meanwhile, or a collection may have removed its chunk.
 fn note_unmade(step: &mut ReplicaStep<'_>, id: PieceId) {
-    if step.layout().handles_pieces() {
+    let is_missing = safe_digest(step, id).is_none() && !step.chunks().pieces().making.is_collected(id);
+    if step.layout().handles_pieces() && is_missing {
         step.chunks_mut().pieces_mut().note_unmade(id);
     }
 }
@@ -332,7 +334,7 @@ impl MakePieceOp {
                     self.finish(step, MakeOutcome::Refused(Refusal::Overloaded))
                 }
                 Some(Err(GatherFault::Short)) => {
-                    step.chunks_mut().pieces_mut().note_beyond_repair(self.wanted.id);
+                    (step.chunks_mut().pieces_mut()).note_beyond_repair(self.wanted.id, gather.knows_a_holder());
                     self.finish(step, MakeOutcome::Short)
                 }
                 Some(Err(GatherFault::Unreadable)) if gather.is_worth_retrying() => self.fail(step, Refusal::Io),
@@ -411,9 +413,9 @@ impl MakePieceOp {
     fn fail(&self, step: &mut ReplicaStep<'_>, refusal: Refusal) -> Progress {
         let id = self.wanted.id;
         note_unmade(step, id);
-        // A handover asks again for every piece that moves, and keeps to the throttle (rule K5).
-        if refusal == Refusal::Absent && self.lane == MakeLane::Repairs {
-            step.chunks_mut().pieces_mut().note_out_of_reach(self.wanted);
+        // A move must keep to its throttle (rule K5), and ends with a new layout, which clears the unmade pieces.
+        if refusal != Refusal::Io && self.lane == MakeLane::Repairs {
+            (step.chunks_mut().pieces_mut()).note_out_of_reach(self.wanted, refusal == Refusal::Absent);
         }
         // A piece that only had an I/O error may be sound, and may be the only one that can complete its stripe.
         if step.chunks().pieces().is_doubted(id) && !step.chunks().is_reading(id) {

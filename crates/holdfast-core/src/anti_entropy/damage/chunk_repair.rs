@@ -185,10 +185,7 @@ impl ChunkRepairOp {
     /// to be short (rule T1). Only a survey that every member answers can find that (rule E7).
     fn retry_out_of_reach(step: &mut AntiEntropyStep<'_>) {
         if step.layout().members().iter().all(|member| step.is_up(member.id)) {
-            for _ in 0..CHUNK_REPAIRS_MAX {
-                let Some(wanted) = step.chunks_mut().pieces_mut().take_out_of_reach() else {
-                    return;
-                };
+            for wanted in step.chunks_mut().pieces_mut().next_out_of_reach(CHUNK_REPAIRS_MAX) {
                 let op = step.new_op();
                 step.ask_about_piece(step.me(), op, PieceRequest::Remake(wanted));
             }

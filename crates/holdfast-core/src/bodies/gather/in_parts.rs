@@ -60,6 +60,11 @@ impl GatherInParts {
         self.present.is_worth_retrying
     }
 
+    /// Whether some member has said that it holds a piece of the chunk.
+    pub(in crate::bodies) fn knows_a_holder(&self) -> bool {
+        self.present.sources.iter().any(|source| source.digest.is_some())
+    }
+
     /// Like [`Gather::handle`].
     pub(in crate::bodies) fn handle(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Outcome {
         match self.present.handle(step, event)? {

@@ -64,6 +64,7 @@ pub(crate) struct PieceWork {
     unmade: BTreeSet<(ChunkId, Piece)>,
     /// The unmade pieces whose sources were unreachable. Nobody asks for such a piece again if its upload has failed.
     out_of_reach: BTreeMap<(ChunkId, Piece), WantedPiece>,
+    last_retried: Option<ChunkId>,
     short: BTreeSet<ChunkId>,
 }
 
@@ -140,10 +141,13 @@ impl PieceWork {
         remember(&mut self.damaged, id)
     }
 
-    /// Records that too few pieces are left to make this one. It no longer counts as unmade, because a holder of the
-    /// other pieces reports the chunk if an object names it (rule E7).
-    pub(crate) fn note_beyond_repair(&mut self, id: PieceId) {
-        self.unmade.remove(&(id.chunk, id.piece));
+    /// Records that too few pieces are left to make this one. If some member holds a piece, this one no longer counts as
+    /// unmade, because that member reports the chunk if an object names it (rule E7).
+    pub(crate) fn note_beyond_repair(&mut self, id: PieceId, has_holder: bool) {
+        self.out_of_reach.remove(&(id.chunk, id.piece));
+        if has_holder {
+            self.unmade.remove(&(id.chunk, id.piece));
+        }
         if self.is_damaged(id) {
             remember(&mut self.beyond_repair, id);
         }
@@ -179,17 +183,24 @@ impl PieceWork {
         remember(&mut self.unmade, id);
     }
 
-    pub(crate) fn note_out_of_reach(&mut self, wanted: WantedPiece) {
-        if self.out_of_reach.len() >= REMEMBERED_MAX {
-            self.out_of_reach.pop_first();
+    /// Records whether this node must retry an unmade piece by itself.
+    pub(crate) fn note_out_of_reach(&mut self, wanted: WantedPiece, is_out_of_reach: bool) {
+        let key = (wanted.id.chunk, wanted.id.piece);
+        if !is_out_of_reach {
+            self.out_of_reach.remove(&key);
+        } else if self.out_of_reach.len() < REMEMBERED_MAX {
+            self.out_of_reach.insert(key, wanted);
         }
-        self.out_of_reach.insert((wanted.id.chunk, wanted.id.piece), wanted);
     }
 
-    /// Takes the next piece that is still unmade because its sources were unreachable. Damaged ones have their own retries.
-    pub(crate) fn take_out_of_reach(&mut self) -> Option<WantedPiece> {
-        let mut noted = core::iter::from_fn(|| self.out_of_reach.pop_first());
-        Some((noted.find(|(piece, _)| self.unmade.contains(piece) && !self.damaged.contains(piece)))?.1)
+    /// The next unmade pieces whose sources were unreachable, in turns. Damaged pieces have their own retries.
+    pub(crate) fn next_out_of_reach(&mut self, count_max: usize) -> Vec<WantedPiece> {
+        (self.out_of_reach).retain(|key, _| self.unmade.contains(key) && !self.damaged.contains(key));
+        let is_later = |wanted: &WantedPiece| Some(wanted.id.chunk) > self.last_retried;
+        let (later, earlier): (Vec<_>, Vec<_>) = self.out_of_reach.values().copied().partition(is_later);
+        let due = Vec::from_iter(later.into_iter().chain(earlier).take(count_max));
+        self.last_retried = due.last().map(|wanted| wanted.id.chunk);
+        due
     }
 
     pub(crate) fn note_short(&mut self, chunk: ChunkId) {

@@ -103,23 +103,36 @@ fn the_rest_of_a_failed_upload_holds_up_no_drain() {
     });
 }
 
-/// A home tried to make its fragment of a failed upload while a member was away. Nobody asked it again, so it counted as
-/// a lost disk until the sweep, and the status said that the cluster could afford no loss.
+/// Two homes are asked for their fragments of a short chunk while a member is away. Returns how many pieces each of them
+/// counts as missing after that member's return.
+fn missing_after_return(is_last_piece_lost: bool) -> [u64; 2] {
+    let (mut cluster, [a, b, c, away]) = coded::<2, 2, 4>(None);
+    write(&mut cluster, a);
+    [b, c, away].into_iter().for_each(|home| erase(&mut cluster, home));
+    cluster.isolate(away);
+    cluster.repair(a);
+    let missing = |cluster: &SmallCluster| [b, c].map(|home| cluster.nodes[home].0.piece_stats().missing);
+    wait_for(&mut cluster, |cluster| missing(cluster) == [1, 1]);
+    cluster.pass_ms(60_000);
+    assert_eq!(missing(&cluster), [1, 1], "the absent member may have a fragment");
+    if is_last_piece_lost {
+        erase(&mut cluster, a);
+    }
+    [a, b, c].into_iter().for_each(|other| cluster.join(away, other));
+    cluster.pass_ms(30_000);
+    missing(&cluster)
+}
+
+/// Nobody asked the homes again, so they counted as lost disks until the sweep, and the status said that the cluster
+/// could afford no loss.
 #[test]
 fn the_rest_of_a_failed_upload_stops_counting_as_a_loss_once_all_members_are_back() {
-    must_hold(coded::<2, 2, 4>(None), |cluster, [a, b, c, away]| {
-        write(cluster, a);
-        [b, c, away].into_iter().for_each(|home| erase(cluster, home));
-        cluster.isolate(away);
-        cluster.repair(a);
-        let missing = |cluster: &SmallCluster| [b, c].map(|home| cluster.nodes[home].0.piece_stats().missing);
-        wait_for(cluster, |cluster| missing(cluster) == [1, 1]);
-        cluster.pass_ms(60_000);
-        assert_eq!(missing(cluster), [1, 1], "the absent member may have a fragment");
-        [a, b, c].into_iter().for_each(|other| cluster.join(away, other));
-        cluster.pass_whole_ms(30_000);
-        missing(cluster) == [0, 0]
-    });
+    assert_eq!(missing_after_return(false), [0, 0]);
+}
+
+#[test]
+fn a_chunk_that_no_holder_can_report_keeps_counting_as_a_loss() {
+    assert_eq!(missing_after_return(true), [1, 1]);
 }
 
 #[test]
