@@ -90,11 +90,9 @@ fn made(step: &ReplicaStep<'_>, digest: ChecksumsDigest) -> MakeOutcome {
 }
 
 /// Records a piece that this node could not make (rule T1). Without codes, a refill, a handover or the holder's
-/// worklist shows that a copy is missing, and a disk that is merely full must not look damaged. A client may have
-/// written the piece meanwhile, or a collection may have removed its chunk.
+/// worklist shows that a copy is missing, and a disk that is merely full must not look damaged.
 fn note_unmade(step: &mut ReplicaStep<'_>, id: PieceId) {
-    let is_missing = safe_digest(step, id).is_none() && !step.chunks().pieces().making.is_collected(id);
-    if step.layout().handles_pieces() && is_missing {
+    if step.layout().handles_pieces() && !step.chunks().pieces().making.is_collected(id) {
         step.chunks_mut().pieces_mut().note_unmade(id);
     }
 }
@@ -125,6 +123,8 @@ pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), want
     } else if step.chunks_mut().pieces_mut().making.join(id, asker) {
         MakeOutcome::Pending
     } else if let Some(digest) = own_digest.filter(|_| !must_verify) {
+        // A client may have written the piece while an earlier attempt to make it was failing.
+        step.chunks_mut().pieces_mut().forget_unmade(id);
         made(step, digest)
     } else if let Some(refusal) = write_refusal(step).filter(|_| own_digest.is_none()) {
         note_unmade(step, id);

@@ -146,7 +146,7 @@ impl PieceWork {
     pub(crate) fn note_beyond_repair(&mut self, id: PieceId, has_holder: bool) {
         self.out_of_reach.remove(&(id.chunk, id.piece));
         if has_holder {
-            self.unmade.remove(&(id.chunk, id.piece));
+            self.forget_unmade(id);
         }
         if self.is_damaged(id) {
             remember(&mut self.beyond_repair, id);
@@ -181,6 +181,10 @@ impl PieceWork {
 
     pub(crate) fn note_unmade(&mut self, id: PieceId) {
         remember(&mut self.unmade, id);
+    }
+
+    pub(crate) fn forget_unmade(&mut self, id: PieceId) {
+        self.unmade.remove(&(id.chunk, id.piece));
     }
 
     /// Records whether this node must retry an unmade piece by itself.

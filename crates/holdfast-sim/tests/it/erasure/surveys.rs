@@ -108,11 +108,13 @@ fn the_rest_of_a_failed_upload_holds_up_no_drain() {
 fn missing_after_return(is_last_piece_lost: bool) -> [u64; 2] {
     let (mut cluster, [a, b, c, away]) = coded::<2, 2, 4>(None);
     write(&mut cluster, a);
-    [b, c, away].into_iter().for_each(|home| erase(&mut cluster, home));
-    cluster.isolate(away);
-    cluster.repair(a);
+    for home in [away, b, c] {
+        erase(&mut cluster, home);
+        // Only a start brings the fingerprints up to date.
+        cluster.restart(home);
+        cluster.isolate(away);
+    }
     let missing = |cluster: &SmallCluster| [b, c].map(|home| cluster.nodes[home].0.piece_stats().missing);
-    wait_for(&mut cluster, |cluster| missing(cluster) == [1, 1]);
     cluster.pass_ms(60_000);
     assert_eq!(missing(&cluster), [1, 1], "the absent member may have a fragment");
     if is_last_piece_lost {
