@@ -29,7 +29,7 @@ class Sketch:
     def __init__(self, shape, draw):
         self.shape, self.draw = shape, draw
         self.members = shape.members()
-        self.stopped, self.emptied, self.saved, self.struck = set(), set(), set(), set()
+        self.stopped, self.emptied, self.swapped, self.saved, self.struck = set(), set(), set(), set(), set()
 
     def candidates(self, verb):
         chosen = {"start": self.stopped, "restore": self.saved, "stop": set(self.members) - self.stopped}.get(verb, self.members)
@@ -72,6 +72,9 @@ class Sketch:
         victims = self.victims(verb)
         if not victims or (verb in EMPTYING and self.emptied.union(victims) >= set(self.members)):
             return None
+        if verb == "swap" and self.swapped.union(victims) >= set(self.shape.members()):
+            # The founders would found a new cluster, because their settings name no member that has joined later (limits.md).
+            return None
         if (verb == "drain" and not is_whole) or (verb == "stop" and len(self.members) == 1):
             return None
         self.note(verb, set(victims))
@@ -83,6 +86,7 @@ class Sketch:
             self.members = [member for member in self.members if member not in victims]
             self.stopped -= victims
         self.emptied |= victims if verb in EMPTYING and verb != "drain" else set()
+        self.swapped |= victims if verb == "swap" else set()
         self.saved = {"snapshot": victims, "restore": set()}.get(verb, self.saved)
         self.stopped = {"stop": self.stopped | victims, "start": self.stopped - victims}.get(verb, self.stopped)
 
