@@ -126,10 +126,11 @@ impl ClusterHealth<'_> {
         Some(diagnosis)
     }
 
-    /// A cause by which running members look dead to this node: one runs twice, a link is cut, or a release is too old.
+    /// A cause by which running members look dead to this node or to a refill: one runs twice, a link is cut, or a release is too old.
     fn cause_without_recovery(&self) -> Option<HealthFinding> {
+        let is_cut = self.has_own_cut() || self.is_refill_cut_off();
         (self.twin_finding())
-            .or_else(|| self.has_own_cut().then(|| self.cut_finding()).flatten())
+            .or_else(|| is_cut.then(|| self.cut_finding()).flatten())
             .or_else(|| self.too_old_members())
     }
 

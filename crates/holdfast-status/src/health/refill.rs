@@ -135,7 +135,13 @@ impl ClusterHealth<'_> {
     pub(super) fn stuck_refills(&self) -> Option<Vec<&MemberStatus>> {
         let refilling = Vec::from_iter(self.members_up().filter(|member| self.is_refilling(member)));
         let is_stuck = |member: &&MemberStatus| self.reports.get(&member.id).is_some_and(|own| own.is_refill_stuck);
-        (!refilling.is_empty() && refilling.iter().all(is_stuck)).then_some(refilling)
+        (!refilling.is_empty() && refilling.iter().all(is_stuck) && !self.is_refill_cut_off()).then_some(refilling)
+    }
+
+    /// Whether a refilling member lacks the link to a running one, which may have what it needs (rule F6).
+    pub(super) fn is_refill_cut_off(&self) -> bool {
+        let mut refilling = self.members_up().filter(|member| self.is_refilling(member));
+        refilling.any(|member| self.links().down.iter().any(|ends| ends.contains(&member.id)))
     }
 
     pub(super) fn stuck_refill_text(&self, stuck: &[&MemberStatus]) -> String {

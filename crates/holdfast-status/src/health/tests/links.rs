@@ -52,6 +52,20 @@ fn kinds(found: &HealthDiagnosis) -> Vec<StepKind> {
     found.advice.steps().map(|step| step.kind.clone()).collect()
 }
 
+/// A refill was stuck because it could not reach its second source, and a third node advised giving up.
+#[test]
+fn a_refill_behind_a_cut_is_not_given_up() {
+    let mut story = Story::of(3).with_photos();
+    story.member(2).facts.insert(facts()).trust = Trust::Filling;
+    story.report(2).is_refill_stuck = true;
+    assert!(kinds(&story.found()).contains(&StepKind::GiveUp));
+    let found = story.with_links(&[(2, 3, Silent), (3, 2, Silent)]).found();
+    assert_eq!(
+        (kinds(&found), found.plan.is_some()),
+        (vec![StepKind::CheckNetwork], false)
+    );
+}
+
 /// The witness said "Can lose 1 host" beside a cut, and stopping it failed every request.
 #[test]
 fn a_third_node_names_the_cut_and_promises_no_loss() {
