@@ -28,7 +28,7 @@ QUARTER_SPEED = Costs(4 * TYPICAL.seek_s, 4 * TYPICAL.sync_s, TYPICAL.bytes_per_
 FEW_CLIENTS, MANY_CLIENTS = 4, 32
 # Enough to keep a queue at each disk.
 CLIENTS_BESIDE = 16
-# Background work may take a sixth of a disk's time. The bar leaves room for the spread of short runs.
+# Background work may take a fifth of a disk's time. The bar leaves room for the spread of short runs.
 SHARE_BESIDE_BAR, SHARE_BESIDE_GOAL = 0.7, 0.8
 
 

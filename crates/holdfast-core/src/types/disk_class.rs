@@ -10,8 +10,7 @@ use crate::types::ids::RequestId;
 /// The request id in the header of a message of background work.
 const BACKGROUND_REQUEST: RequestId = RequestId(u128::MAX - 2);
 
-/// The ratio of clients' time to that of all background work, while clients wait for a link or a disk. The store gives
-/// background work a little less.
+/// The ratio of clients' disk time to that of all background work, while clients wait for a disk.
 pub const CLIENT_WEIGHT: u32 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]

@@ -1,12 +1,12 @@
 //! The I/O scheduler of a disk, with two classes: clients and background work. While clients wait for the disk, all
-//! background work together gets a sixth of the disk's time; when none wait, it gets all. `share.rs` decides; this file
+//! background work together gets a fifth of the disk's time; when none wait, it gets all. `share.rs` decides; this file
 //! makes threads wait.
 //!
 //! **Invariants.** An access for a client never waits here, so the kernel can still sort or parallelise all of them. A
 //! thread waits before it registers a call with the watchdog, so the wait never counts as a hung disk.
 //!
 //! **Weak**: the flushes and merges of rows bypass the queue. Every sync of the journal counts as a client's.
-//! Two members on one device each take a sixth. On a disk that clients saturate, a rebuild takes six times as long.
+//! Two members on one device each take a fifth. On a disk that clients saturate, a rebuild takes five times as long.
 
 mod share;
 #[cfg(test)]

@@ -1,20 +1,19 @@
 //! Decides when background work may use the disk. The time is an argument, so tests need no clock.
 //!
-//! Background work earns a sixth of the time that passes, as in a token bucket. It pays an estimate when an access
+//! Background work earns a fifth of the time that passes, as in a token bucket. It pays an estimate when an access
 //! begins, and the difference to the measured cost when it ends. If no client waits by then, the access is free.
 //!
 //! The cost is not the duration, most of which an access may spend behind others in the kernel. It is the larger of
 //! two measures. The busy time that no earlier completion has claimed is exact for one call on a disk with one arm.
 //! An equal part of the time that it shared with other accesses fits a job of many calls.
 //!
-//! **Weak**: that overcharges a job whose calls are shorter than the others, so the share can fall to about a seventh.
+//! **Weak**: that overcharges a job whose calls are shorter than the others, so the share can fall to about a sixth.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Background work earns one part in this many. A get waits for the slowest of its disks, so it loses more than that: with
-/// a fifth of each disk, a rebuild took 31 % of the gets.
-const BACKGROUND_PARTS: u32 = 6;
+use holdfast_core::types::disk_class::CLIENT_WEIGHT;
+
 /// A client counts as waiting for the disk once its access has taken this long: half a rotation at 7,200 rpm. On a
 /// faster disk, background work is not throttled.
 const WAITING_FROM: Duration = Duration::from_millis(4);
@@ -29,7 +28,7 @@ const BACKLOG_MAX: Duration = Duration::from_millis(25);
 const CREDIT_US_MAX: i64 = 25_000;
 /// Most disk time that background work can owe, in microseconds. It limits the pause after a long job to 2.5 s, which
 /// the members that wait for an answer tolerate.
-const DEBT_US_MAX: i64 = 2_500_000 / BACKGROUND_PARTS as i64;
+const DEBT_US_MAX: i64 = 500_000;
 /// The time slice after which a removal of chunks yields the disk. It also caps what one access is charged.
 pub(super) const TURN_TIME_MAX: Duration = Duration::from_millis(100);
 /// The smoothing factor of a background access's estimated disk time: the latest sample weighs one in this many.
@@ -187,7 +186,7 @@ impl DiskShare {
             self.yielded += passed;
         }
         self.now = now;
-        self.earn(micros(passed / BACKGROUND_PARTS));
+        self.earn(micros(passed / (CLIENT_WEIGHT + 1)));
         match passed.checked_div(self.running.len() as u32) {
             Some(part) => (self.equal_part, self.unclaimed) = (self.equal_part + part, self.unclaimed + passed),
             None => self.unclaimed = Duration::ZERO,

@@ -72,24 +72,24 @@ fn without_queue() -> DiskShare {
 }
 
 #[test]
-fn hard_disk_figure_background_work_gets_a_sixth_while_clients_wait() {
+fn hard_disk_figure_background_work_gets_a_fifth_while_clients_wait() {
     for clients in [1, 4, 32] {
         let groups = [users(None, clients, 14), REBUILD, SCRUB, WRITES, SWEEP];
         let (parts, _) = run(&mut DiskShare::default(), &groups);
         let (part, unqueued) = (1.0 - parts[0], 1.0 - run(&mut without_queue(), &groups).0[0]);
         println!(
-            "figure: load | background work's part of a disk with {clients} waiting reads | {part:.2} | at most 0.19 | {unqueued:.2} without the queue"
+            "figure: load | background work's part of a disk with {clients} waiting reads | {part:.2} | at most 0.23 | {unqueued:.2} without the queue"
         );
-        assert!((0.14..=0.19).contains(&part) && unqueued > 0.4, "{parts:?}");
+        assert!((0.17..=0.23).contains(&part) && unqueued > 0.4, "{parts:?}");
         assert!(parts.iter().all(|part| *part > 0.005), "no lane starves: {parts:?}");
     }
 }
 
 #[test]
-fn each_kind_of_background_work_gets_the_sixth_if_it_is_alone() {
+fn each_kind_of_background_work_gets_the_fifth_if_it_is_alone() {
     for work in [REBUILD, SCRUB, WRITES, SWEEP] {
         let (parts, _) = run(&mut DiskShare::default(), &[users(None, 2, 11), work]);
-        assert!((0.14..=0.19).contains(&parts[1]), "{:?}: {parts:?}", work.lane);
+        assert!((0.17..=0.23).contains(&parts[1]), "{:?}: {parts:?}", work.lane);
     }
 }
 
