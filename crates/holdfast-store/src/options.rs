@@ -76,7 +76,7 @@ pub struct Options {
     /// The most threads of a read pool, and so the most reads that it has under way. Threads start
     /// on demand, so only a slow disk needs them all.
     pub read_threads: usize,
-    /// Time without writes after which memtables are flushed and their memory is released.
+    /// Time without writes, and without clients that wait for the disk, after which memtables are flushed and their memory is released.
     pub idle_flush_after: Duration,
     /// Called on the engine's own threads when the engine becomes idle, for allocators that keep
     /// memory for each thread.

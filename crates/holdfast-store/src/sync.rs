@@ -19,6 +19,7 @@ use tracing::error;
 
 use crate::completions::{Completions, StoreFailure};
 use crate::data_dir::{FormatFile, StoreFormat};
+use crate::disk_queue::DiskQueue;
 use crate::loss::LossMarker;
 use crate::marked_journal::MarkedJournal;
 use crate::options::{Options, RowTest};
@@ -231,7 +232,7 @@ impl Syncer {
         self.wake_up(&mut state);
     }
 
-    pub(crate) fn run(&self, mut journal: MarkedJournal, rows: &RowStore) {
+    pub(crate) fn run(&self, mut journal: MarkedJournal, rows: &RowStore, disk: &DiskQueue) {
         loop {
             match self.next_task() {
                 Task::Sync => {
@@ -242,6 +243,9 @@ impl Syncer {
                 // Skips the idle flush on a nearly full disk: it only releases memory, and would stop the store if it
                 // found no room.
                 Task::Flush | Task::Release if self.space.of_rows().is_exhausted() => {}
+                // A store whose disk is busy with reads is not idle. The flush takes some thirty syncs, which fjall's
+                // thread makes outside the share of background work.
+                Task::Flush if disk.have_clients_waited(self.idle_flush_after) => self.state.lock().idle = Idle::Flush,
                 Task::Flush => match rows.flush_idle() {
                     Ok(true) => self.state.lock().idle = Idle::Release,
                     Ok(false) => {}

@@ -94,6 +94,11 @@ impl DiskQueue {
         self.share.lock().yielded
     }
 
+    /// Whether a client has had to wait for the disk within this time.
+    pub(crate) fn have_clients_waited(&self, within: Duration) -> bool {
+        self.share.lock().have_clients_waited(self.opened.elapsed(), within)
+    }
+
     /// When the last access has ended, on the queue's own clock. `None` while one runs.
     pub(crate) fn idle_since(&self) -> Option<Duration> {
         self.share.lock().idle_since()

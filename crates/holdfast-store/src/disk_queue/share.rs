@@ -197,6 +197,12 @@ impl DiskShare {
         self.balance_us = (self.balance_us + earned_us).clamp(-DEBT_US_MAX, CREDIT_US_MAX);
     }
 
+    /// Whether a client waits for the disk, or has done so within this time before `now`.
+    pub(super) fn have_clients_waited(&mut self, now: Duration, within: Duration) -> bool {
+        self.advance(now);
+        self.do_clients_wait() || !self.anticipated_until.is_zero() && now < self.anticipated_until + within
+    }
+
     fn do_clients_wait(&self) -> bool {
         let oldest = self.running.iter().find(|access| access.lane.is_none());
         self.now < self.anticipated_until || oldest.is_some_and(|access| access.begun + WAITING_FROM <= self.now)

@@ -136,3 +136,18 @@ fn only_the_first_access_after_a_pause_may_wake_the_disk() {
         share.end(seconds(ended_s), access);
     }
 }
+
+#[test]
+fn only_a_recent_slow_access_of_a_client_counts_as_a_wait() {
+    let (at, mut share) = (Duration::from_millis, DiskShare::default());
+    for (begun_ms, took_ms, lane, expected) in [
+        (0, 1, None, false),
+        (10, 50, Some(Lane::Read), false),
+        (100, 20, None, true),
+    ] {
+        let access = share.try_begin(at(begun_ms), lane).expect("the disk is free");
+        share.end(at(begun_ms + took_ms), access);
+        assert_eq!(share.have_clients_waited(at(begun_ms + took_ms), at(5_000)), expected);
+    }
+    assert!(share.have_clients_waited(at(5_000), at(5_000)) && !share.have_clients_waited(at(6_000), at(5_000)));
+}

@@ -23,7 +23,8 @@ pub(super) struct Threads {
 impl Threads {
     pub(super) fn start(&mut self, journal: MarkedJournal, tail: Tail, on_idle: fn()) -> std::io::Result<()> {
         let (syncer, rows) = (Arc::clone(&self.shared.syncer), Arc::clone(&self.shared.rows));
-        self.spawn("store-sync", move || syncer.run(journal, &rows))?;
+        let queue = Arc::clone(&self.shared.disk.row_queue);
+        self.spawn("store-sync", move || syncer.run(journal, &rows, &queue))?;
         let shared = Arc::clone(&self.shared);
         self.spawn("store-reclaim", move || {
             shared
