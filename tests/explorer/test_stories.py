@@ -67,6 +67,8 @@ STORIES = [
     pytest.param("sites 4: clone", marks=SOAK),
     # The member stayed down at its first address.
     pytest.param("sites 5: fall-back", marks=SOAK),
+    # The refill could not reach its second source, and a third node advised giving up.
+    pytest.param("sites 35071: fall-back; cut-one-way", marks=SOAK),
     # The disk still counted for its former host.
     pytest.param("hosts 6: move-disk", marks=SOAK),
     # This one has always held. It guards the salvage of a single node, with an interruption.
