@@ -55,6 +55,8 @@ STORIES = [
     pytest.param("three-nodes 10092: copies 1; wipe a", marks=SOAK),
     # The status advised a restore for a rotten chunk that no object named, because its next repair was not due yet.
     pytest.param("three-nodes 32067: zero-journal a b; stop c; lose a c; rot-piece b; flip-journal b", marks=SOAK),
+    # Two damaged blocks held up a forced removal, and the advice was to add the new disks, which could not end either.
+    pytest.param("six-disks 35023: rot-record a-d3 a-d6; lose a-d1 a-d2 a-d4 a-d5", marks=SOAK),
     # The witness promised the loss of a host beside a cut, and each server advised replacing the other.
     pytest.param("witness-sites 1: cut", marks=SOAK),
     pytest.param("sites 2: cut-one-way", marks=SOAK),
