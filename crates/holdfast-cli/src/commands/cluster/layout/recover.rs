@@ -148,11 +148,31 @@ async fn take_steps(mut args: RecoverArgs, json: bool, done: &mut Option<&'stati
         if step == END_REFILL_STEP {
             await_refills(&rest, json).await?;
         } else {
-            wait::until(&ENDS, &args.rest, &before, applied.epoch, json).await?;
+            tokio::select! {
+                ended = wait::until(&ENDS, &args.rest, &before, applied.epoch, json) => ended?,
+                stuck = failure_once_stuck(&rest) => return Err(stuck),
+            };
         }
         if json { String::new() } else { final_state(&rest).await? }
     };
     print_ending(out, text, applied.into_json(), &afterwards)
+}
+
+/// Returns once damage holds up the recovery, because waiting would then never end. The operator must take another step.
+async fn failure_once_stuck(rest: &RestClient) -> Failure {
+    const INTERVAL: Duration = Duration::from_secs(5);
+    loop {
+        sleep(INTERVAL).await;
+        let diagnosis = (rest.cluster().await.ok()).and_then(|cluster| status::guidance_of(&cluster)?.diagnosis);
+        if let Some(found) = diagnosis.filter(|found| found.kind == "change_stuck") {
+            let failure = Failure::new(
+                found.problem,
+                "do what `holdfast cluster status` says, and erase nothing",
+            );
+            let state = Changes::Partial("the recovery has begun, and goes on once the damage is mended".to_owned());
+            return failure.changes(state).exit(Exit::Partly);
+        }
+    }
 }
 
 /// Prints the result. After giving up, its last line names the salvage (rule U4).
