@@ -237,8 +237,7 @@ def test_a_server_that_fails_again_after_single_copies_risks_no_record(new_machi
         c = new_machine("c")
         c.start(disks(work, c, 1), SHARED, "--join", a.node_address, "--token-file", token, members_up=3)
         a.wait_for_proposal()
-        safe = "Records, deletions and small objects are safe"
-        assert safe in a.status()["diagnosis"]["risk"]
-        said = " ".join(a.holdfast("recover", "--give-up", "--yes").stdout.split())
-        assert safe in said and "may return" not in said and "may be undone" not in said
+        assert "Some writes" not in a.status()["diagnosis"]["risk"]
+        said = " ".join(a.holdfast("recover", "--yes").stdout.split())
+        assert "No acknowledged write is lost" in said and "may return" not in said and "may be undone" not in said
         assert unreadable(a) == []
