@@ -453,7 +453,7 @@ impl ClusterHealth<'_> {
         };
         let is_needed =
             is_short || (self.members_up()).any(|member| self.layout.is_serving(member.id) && is_full(member));
-        // What holds up the last step of a change would hold up the next change, too, so its advice comes first.
+        // Proposes no new members while a layout change is stalled: the same damage would stall that change, too.
         let may_change = !self.layout.is_changing() && self.stalled_change().is_none();
         (is_needed && !spares.is_empty() && may_change).then(|| {
             let change = ChangeRequest {

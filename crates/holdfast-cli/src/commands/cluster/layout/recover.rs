@@ -158,7 +158,8 @@ async fn take_steps(mut args: RecoverArgs, json: bool, done: &mut Option<&'stati
     print_ending(out, text, applied.into_json(), &afterwards)
 }
 
-/// Returns once damage holds up the recovery, because waiting would then never end. The operator must take another step.
+/// Polls the status until it diagnoses `change_stuck`, and returns that as the command's failure. Without this,
+/// `recover` would wait for a layout change that only the operator can unblock.
 async fn failure_once_stuck(rest: &RestClient) -> Failure {
     const INTERVAL: Duration = Duration::from_secs(5);
     loop {
