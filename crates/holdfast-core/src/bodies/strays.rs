@@ -23,6 +23,7 @@ use crate::replica::scan_skipping_corruption::END;
 use crate::replica::step::Step;
 use crate::types::erasure::{Piece, PieceId};
 use crate::types::ids::{ChunkId, NodeId, Partition};
+use crate::types::member::facts::Trust;
 use crate::types::place::after_key;
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ChunkHeader, ChunkWriteError, ReadError, Space, StoredChunk, Visit, WriteSeq};
@@ -92,6 +93,17 @@ pub(crate) fn list_chunk(step: &mut ReplicaStep<'_>, partition: Partition, id: C
     step.disk_mut().write_changes(batch)
 }
 
+/// Ends the pause when a member stops abstaining, because it can confirm its pieces only from then on. Its refill of
+/// pieces waits for the worklist meanwhile (rule E8).
+fn hurry_after_abstention(step: &mut ReplicaStep<'_>) {
+    let facts = (step.layout().members().iter()).filter_map(|member| step.membership().gossip.facts_of(member.id));
+    let abstaining = facts.filter(|facts| facts.trust != Trust::Sound).count();
+    let list = &mut step.chunks_mut().pieces_mut().strays;
+    if abstaining < core::mem::replace(&mut list.abstaining, abstaining) {
+        list.hurry();
+    }
+}
+
 /// One pass through the worklist of strays.
 pub(crate) struct StraysOp {
     id: OpId,
@@ -115,6 +127,9 @@ pub(crate) struct StraysOp {
 impl StraysOp {
     pub(crate) fn spawn_if_due(step: &mut ReplicaStep<'_>) {
         let now = step.now();
+        if step.chunks().pieces().strays.count > 0 {
+            hurry_after_abstention(step);
+        }
         if step
             .chunks()
             .pieces()

@@ -32,6 +32,8 @@ pub(crate) struct Worklist {
     pub(crate) is_passing: bool,
     /// The number of consecutive passes that have dropped no stray.
     pub(crate) idle_passes: u32,
+    /// How many members abstained, according to gossip, when that was last checked.
+    pub(crate) abstaining: usize,
     /// The chunks of the running pass's page that were not listed again since the page began. Only they may be
     /// delisted.
     pub(crate) in_page: BTreeSet<ChunkId>,

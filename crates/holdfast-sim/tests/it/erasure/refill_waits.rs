@@ -6,7 +6,7 @@ use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_store::MemoryStore;
 
-use super::one_chunk::{comparing_with, happens, piece_request, survives, write};
+use super::one_chunk::{comparing_with, happens, is_in_place, piece_request, survives, wait_for, write, write_copies};
 use crate::members::MINUTE_MS;
 use crate::one_key::{must_put, roles, sloppy_value, stored};
 use crate::small_cluster::{SmallCluster, must_hold, node_at};
@@ -140,4 +140,24 @@ fn a_full_member_that_has_missed_a_write_does_not_prolong_a_refill() {
         cluster.loses = |_, _, _| false;
         ends(cluster, a) && stored(cluster, a, "k").is_some() && stored(cluster, c, "k").is_none()
     });
+}
+
+/// A home that abstains confirms nothing, so the pauses between passes grew to a minute. The refill of pieces then
+/// waited for the next pass, although the home had long been ready.
+#[test]
+fn a_listed_chunk_is_offered_as_soon_as_its_home_stops_abstaining() {
+    for wait_ms in [5_000, 20_000, 35_000] {
+        let (mut cluster, [a, b, _]) = comparing_with::<2, 1, 3>();
+        cluster.loses = |_, _, message| matches!(message, Message::Compare { .. });
+        cluster.wipe(a, true);
+        write_copies(&mut cluster, b);
+        cluster.pass_ms(5 * MINUTE_MS + wait_ms);
+        assert!(!is_in_place(&cluster, b));
+        cluster.loses = |_, _, _| false;
+        wait_for(&mut cluster, |cluster| cluster.nodes[a].0.trust() == Trust::Sound);
+        assert!(
+            happens(&mut cluster, 5_000, |cluster| is_in_place(cluster, b)),
+            "{wait_ms}"
+        );
+    }
 }
