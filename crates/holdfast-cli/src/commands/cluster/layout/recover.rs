@@ -148,18 +148,23 @@ async fn take_steps(mut args: RecoverArgs, json: bool, done: &mut Option<&'stati
         if step == END_REFILL_STEP {
             await_refills(&rest, json).await?;
         } else {
-            tokio::select! {
-                ended = wait::until(&ENDS, &args.rest, &before, applied.epoch, json) => ended?,
-                stuck = failure_once_stuck(&rest) => return Err(stuck),
-            };
+            await_change(&args.rest, &before, applied.epoch, json).await?;
         }
         if json { String::new() } else { final_state(&rest).await? }
     };
     print_ending(out, text, applied.into_json(), &afterwards)
 }
 
-/// Polls the status until it diagnoses `change_stuck`, and returns that as the command's failure. Without this,
-/// `recover` would wait for a layout change that only the operator can unblock.
+/// Waits until the layout change ends, or until it is stuck in a way that only the operator can unblock.
+async fn await_change(rest: &RestArgs, before: &LayoutStatus, epoch: u64, json: bool) -> Result<(), Failure> {
+    let client = rest.client()?;
+    tokio::select! {
+        ended = wait::until(&ENDS, rest, before, epoch, json) => ended.map(drop),
+        stuck = failure_once_stuck(&client) => Err(stuck),
+    }
+}
+
+/// Polls the status until it diagnoses `change_stuck`, and returns that as the command's failure.
 async fn failure_once_stuck(rest: &RestClient) -> Failure {
     const INTERVAL: Duration = Duration::from_secs(5);
     loop {
@@ -231,7 +236,7 @@ async fn without_proposal(
 ) -> Result<(), Failure> {
     let is_healing = !ENDS.contains(&layout.progress.phase) && layout.progress.stuck.is_none();
     if is_healing && !args.dry_run && !args.no_wait {
-        wait::until(&ENDS, &args.rest, layout, layout.epoch, json).await?;
+        await_change(&args.rest, layout, layout.epoch, json).await?;
         action = None;
     }
     status::print(&args.rest.client()?.cluster().await?, false, action.as_deref(), json)
