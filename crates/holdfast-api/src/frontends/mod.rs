@@ -23,6 +23,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use holdfast_node::clock::steady_since_ms;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features;
@@ -92,6 +93,15 @@ impl Frontends {
     pub async fn bind(config: ApiConfig, server: impl Server) -> Result<Self, BindError> {
         prometheus::install();
         let backend = Arc::new(features::new_backend(server, &config.for_backend()));
+        Self::open_ports_boxed(config, backend).await
+    }
+
+    /// Keeps the crate that awaits [`Self::bind`] from compiling the front ends again (decision 46).
+    fn open_ports_boxed(config: ApiConfig, backend: Arc<Backend>) -> BoxFuture<'static, Result<Self, BindError>> {
+        Box::pin(Self::open_ports(config, backend))
+    }
+
+    async fn open_ports(config: ApiConfig, backend: Arc<Backend>) -> Result<Self, BindError> {
         let tls = config
             .tls
             .clone()
@@ -232,8 +242,14 @@ impl Frontends {
         self.stopping.clone()
     }
 
-    /// Serves until `shutdown` resolves, then gives running requests time to finish.
-    pub async fn run(self, shutdown: impl Future<Output = ()> + Send) {
+    /// Serves until `shutdown` resolves, then gives running requests time to finish. The future is boxed, so that the
+    /// caller's crate does not compile it again.
+    #[must_use]
+    pub fn run(self, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+        Box::pin(self.serve(shutdown))
+    }
+
+    async fn serve(self, shutdown: BoxFuture<'static, ()>) {
         let public_limit = ConnectionLimit::new(&self.limits, self.hold);
         // Held requests keep their connections, so a shared limit would lock out the program that they wait for.
         let private_limit = ConnectionLimit::new(&self.limits, None);

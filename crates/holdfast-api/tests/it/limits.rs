@@ -105,7 +105,7 @@ fn held_requests_leave_the_private_ports_open() {
     let mut frontends = runtime.block_on(binding).unwrap();
     let private = runtime.block_on(frontends.hold_requests()).unwrap();
     let public = frontends.s3_addresses()[0];
-    runtime.spawn(frontends.run(std::future::pending()));
+    runtime.spawn(frontends.run(Box::pin(std::future::pending())));
 
     let request = call("GET", "/").bytes();
     let mut waiting = Client::connect(public);

@@ -57,9 +57,9 @@ impl Server {
         );
         let (backend, shutdown) = (frontends.backend(), frontends.shutdown_signal());
         let (stop, stopped) = oneshot::channel();
-        let serving = runtime.spawn(frontends.run(async {
+        let serving = runtime.spawn(frontends.run(Box::pin(async {
             let _ = stopped.await;
-        }));
+        })));
         Self {
             s3,
             rest,

@@ -146,9 +146,9 @@ impl RunningFrontends {
         let (shutdown, tls) = (frontends.shutdown_signal(), frontends.tls_reloader());
         logging::publish_drops(frontends.backend().conditions.clone());
         let (stop, stopped) = oneshot::channel();
-        let task = tokio::spawn(frontends.run(async move {
+        let task = tokio::spawn(frontends.run(Box::pin(async move {
             let _ = stopped.await;
-        }));
+        })));
         supervisor::ready("serving");
         Self {
             stop,
