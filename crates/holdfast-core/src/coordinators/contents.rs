@@ -15,6 +15,15 @@ use crate::wire::format::field::Field;
 use crate::wire::format::rows::encode_manifest;
 use crate::wire::request::{Put, PutValue};
 
+impl Put {
+    /// Whether a home that holds this put would take `retry` for the same write, if both have one request id (rule V4).
+    #[must_use]
+    pub fn is_same_write(&self, retry: &Self) -> bool {
+        let stored_as = |put| (version_of(put, RequestId::default(), false), content_of(put).0.kind);
+        stored_as(self) == stored_as(retry)
+    }
+}
+
 /// The content and the body row of a put.
 pub(crate) fn content_of(put: &Put) -> (Content, Bytes) {
     match &put.value {

@@ -57,19 +57,27 @@ impl ObjectRef<'_> {
 
     /// Applies the bucket's default retention at commit time, and pins the encryption key of a locked version.
     pub(super) async fn finish_lock(self, headers: &mut StoredHeaders) -> BackendResult<()> {
+        if self.add_default_retention(headers)? {
+            self.unjudged().keep_key(headers).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives a new version the bucket's default retention, unless it has its own. Returns whether it has a lock now.
+    pub(super) fn add_default_retention(self, headers: &mut StoredHeaders) -> BackendResult<bool> {
         if self.bucket.settings.versioning != Versioning::Locked {
-            return Ok(());
+            return Ok(false);
         }
         let requested: Lock = Attributes::new(headers).get();
         // The later time counts, so that a wrong clock cannot shorten the retention (rule S4).
         let now_ms = unix_ms().max(self.backend.agreed_ms());
         let lock = requested.or_default(self.bucket.versions.default_retention, now_ms);
         if lock == Lock::default() {
-            return Ok(());
+            return Ok(false);
         }
         attributes::remove::<Lock>(headers);
         attributes::add(headers, &lock)?;
-        self.unjudged().keep_key(headers).await
+        Ok(true)
     }
 
     pub async fn lock(self) -> BackendResult<(VersionName, Lock)> {

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::StoredBody;
@@ -13,7 +14,7 @@ use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Sibling;
-use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
+use holdfast_core::wire::request::{Put, PutOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::model::acl::Acl;
 use holdfast_s3::model::object_headers;
@@ -134,13 +135,38 @@ impl ObjectRef<'_> {
         let bucket = same.ok_or(WriteError { state, fault })?;
         // Do not retry if a failback has made the bucket a replica meanwhile (rule M14). The client's retry learns why.
         let is_demoted = bucket.settings.import == ImportState::Replica;
-        // Do not retry either if a home may hold the first attempt under another version id. One answered write would
-        // then have two versions (rule V4).
-        let may_be_stored_twice = state == StateChange::Unknown && may_change_version_id(value, self.bucket, &bucket);
-        if is_demoted || may_be_stored_twice {
+        // Do not retry either if a home may hold the first attempt in another form. One answered write would then have
+        // two versions, or conflict with itself (rule V4).
+        let retry = ObjectRef {
+            bucket: &bucket,
+            ..self
+        };
+        if is_demoted || state == StateChange::Unknown && !self.attempt(value)?.is_same_write(&retry.attempt(value)?) {
             return Err(refusal.clone().into());
         }
         Ok(bucket)
+    }
+
+    /// The parts of a write that depend on this bucket's settings. A completion (`None`) keeps its upload's headers, so
+    /// any fixed object can stand for it.
+    fn attempt(self, value: Option<&PutValue>) -> BackendResult<Put> {
+        let mut value = value.cloned();
+        if let Some(PutValue::Object { headers, .. }) = &mut value {
+            self.add_default_retention(headers)?;
+        }
+        Ok(Put {
+            settings: self.bucket.settings,
+            key: self.unjudged().object_key(),
+            context: None,
+            value: value.unwrap_or_else(|| PutValue::Object {
+                etag: String::new(),
+                headers: Vec::new(),
+                body: StoredBody::Inline(Bytes::new()),
+            }),
+            w: None,
+            wait_all: false,
+            condition: None,
+        })
     }
 
     /// Changes the tags, the ACL or the lock of a sibling that was read (rule V6). Returns false if it is gone.
@@ -173,17 +199,6 @@ impl ObjectRef<'_> {
     }
 }
 
-/// Whether a retry with the `new` bucket settings may get a different version id than the attempt with the `old` ones.
-fn may_change_version_id(value: Option<&PutValue>, old: &Bucket, new: &Bucket) -> bool {
-    match value {
-        // Removals and amendments address an existing version by its id, which no setting changes.
-        Some(PutValue::Removal { .. } | PutValue::Amendment(_)) => false,
-        // A put's version id is a hash of its headers, which include the default retention (see `version_of` in the core).
-        Some(PutValue::Object { .. }) if old.versions.default_retention != new.versions.default_retention => true,
-        _ => old.settings.versioning.is_enabled() != new.settings.versioning.is_enabled(),
-    }
-}
-
 /// Marks the outcome of a write's second attempt as unknown if the first attempt may still take effect.
 pub(super) fn after_refusal(refusal: &WriteError, mut error: OperationError) -> OperationError {
     if let OperationError::Write(second) = &mut error
@@ -212,8 +227,7 @@ fn check_size(sibling: &Sibling, change: &Change) -> BackendResult<()> {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-    use holdfast_core::types::bucket::Versioning::{Enabled, Off, Suspended};
+    use holdfast_core::types::bucket::Versioning::{Enabled, Locked, Off, Suspended};
     use holdfast_core::types::lock::{DefaultRetention, RetentionMode, RetentionPeriod};
     use holdfast_core::wire::request::StateChange::{Unchanged, Unknown};
     use holdfast_node::cluster::CreateBucket;
@@ -224,16 +238,10 @@ mod tests {
     use crate::server::MemoryNode;
 
     /// Regression: one acknowledged put was stored as two versions, because versioning or the default retention
-    /// changed between its first commit and the retry.
+    /// changed between its first commit and the retry. A deletion that became a delete marker got the answer 409.
     #[tokio::test(start_paused = true)]
     async fn a_write_that_may_be_stored_is_not_committed_again_as_another_version() {
         let backend = new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default());
-        let enabled = CreateBucket {
-            versioning: Enabled,
-            ..CreateBucket::default()
-        };
-        let created = backend.client.create_bucket("photos", enabled).await.unwrap();
-        let mut outdated = Bucket::clone(&created.bucket);
         let put = PutValue::Object {
             etag: "e".into(),
             headers: Vec::new(),
@@ -248,29 +256,34 @@ mod tests {
             mode: RetentionMode::Compliance,
             period: RetentionPeriod::Days(1),
         });
-        let completion = None;
-        for (value, versioning, default_retention, state, is_repeated) in [
-            (Some(&put), Off, None, Unknown, false),
-            (Some(&put), Suspended, None, Unknown, false),
-            (Some(&put), Off, None, Unchanged, true),
-            (Some(&put), Enabled, None, Unknown, true),
-            (Some(&put), Enabled, retention, Unknown, false),
-            (Some(&put), Enabled, retention, Unchanged, true),
-            (Some(&PutValue::Deletion), Off, None, Unknown, false),
-            (Some(&removal), Off, None, Unknown, true),
-            (completion, Off, None, Unknown, false),
-            (completion, Enabled, retention, Unknown, true),
-        ] {
-            outdated.settings.versioning = versioning;
-            outdated.versions.default_retention = default_retention;
+        let (put, deletion, completion) = (Some(&put), Some(&PutValue::Deletion), None);
+        let cases = [
+            (put, (Off, None), Enabled, Unknown, false),
+            (put, (Suspended, None), Enabled, Unknown, false),
+            (put, (Off, None), Enabled, Unchanged, true),
+            (put, (Off, None), Suspended, Unknown, true),
+            (put, (Enabled, None), Locked, Unknown, true),
+            (put, (Locked, retention), Locked, Unknown, false),
+            (put, (Locked, retention), Locked, Unchanged, true),
+            (deletion, (Off, None), Enabled, Unknown, false),
+            (deletion, (Off, None), Suspended, Unknown, false),
+            (deletion, (Enabled, None), Locked, Unknown, true),
+            (Some(&removal), (Off, None), Enabled, Unknown, true),
+            (completion, (Off, None), Enabled, Unknown, false),
+            (completion, (Locked, retention), Locked, Unknown, true),
+        ];
+        for (index, (value, before, versioning, state, is_repeated)) in cases.into_iter().enumerate() {
+            let wanted = CreateBucket {
+                versioning,
+                ..CreateBucket::default()
+            };
+            let created = backend.client.create_bucket(&format!("case-{index}"), wanted).await;
+            let mut outdated = Bucket::clone(&created.unwrap().bucket);
+            (outdated.settings.versioning, outdated.versions.default_retention) = before;
             let fault = WriteFault::SettingsChanged;
             let object = ObjectRef::unchecked(&backend, &outdated, "key");
             let changed = object.changed_bucket(&WriteError { state, fault }, value).await;
-            assert_eq!(
-                changed.is_ok(),
-                is_repeated,
-                "{value:?}, {versioning:?}, {default_retention:?}, {state:?}"
-            );
+            assert_eq!(changed.is_ok(), is_repeated, "{:?}", cases[index]);
         }
     }
 }
