@@ -5,14 +5,6 @@
 use alloc::sync::Arc;
 use core::fmt;
 
-/// The cluster setting that holds the last trusted time, in Unix milliseconds. Gateways cannot write under `replaced/`,
-/// and backups skip it. Release 0.3.0 would report a setting with a new prefix as a gap in each backup.
-pub const TIME_SETTING: &str = "replaced/trusted-time";
-
-/// The cluster setting that pauses expiry after a salvage, until an operator removes it (rule U6). It holds the time of
-/// that salvage in Unix milliseconds, and has the prefix of [`TIME_SETTING`] for the same reasons.
-pub const EXPIRY_PAUSE_SETTING: &str = "replaced/expiry-paused";
-
 const HOUR_MS: u64 = 3_600_000;
 /// How far a clock may be ahead of the stored time. Long enough that a weekend's shutdown needs no operator.
 const AHEAD_MS_MAX: u64 = 72 * HOUR_MS;

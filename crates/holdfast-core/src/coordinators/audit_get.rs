@@ -23,9 +23,10 @@ use crate::types::disk_class::DiskClass;
 use crate::types::ids::{Dot, NodeId, RequestId};
 use crate::types::place::Place;
 use crate::types::record::{Record, Sibling};
+use crate::types::reserved::PAST_DAMAGE;
 use crate::wire::message::{Message, OpId, ReadResult, Refusal};
 use crate::wire::operation::RESEND_MS;
-use crate::wire::request::{Answer, Get, GetOutcome, PAST_DAMAGE, ReadFault, ReadGap};
+use crate::wire::request::{Answer, Get, GetOutcome, ReadFault, ReadGap};
 
 pub(crate) struct AuditGet {
     place: Place,

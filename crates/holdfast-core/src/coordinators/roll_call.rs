@@ -16,8 +16,9 @@ use crate::types::bucket::BucketSettings;
 use crate::types::ids::{NodeId, Partition, RequestId};
 use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
+use crate::types::reserved::SALVAGE_READ;
 use crate::wire::operation::{Progress, RESEND_MS};
-use crate::wire::request::{ReadFault, ReadGap, SALVAGE_READ};
+use crate::wire::request::{ReadFault, ReadGap};
 
 /// The members that a whole read waits for, and those that it has given up on.
 pub(super) struct RollCall {

@@ -36,12 +36,12 @@ use crate::types::import::ImportState;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{Tally, Vote};
+use crate::types::reserved::{AUDIT_READ, LAST_RESORT_READ, SALVAGE_READ};
 use crate::types::storage::WriteSeq;
 use crate::wire::fault::{unavailable_write, unchanged, unknown, write_fault};
 use crate::wire::message::Refusal;
 use crate::wire::request::{
-    AUDIT_READ, Answer, ClientRequest, Get, LAST_RESORT_READ, List, Put, PutValue, ReadFault, Request, SALVAGE_READ,
-    UploadStep, WriteFault,
+    Answer, ClientRequest, Get, List, Put, PutValue, ReadFault, Request, UploadStep, WriteFault,
 };
 
 impl CoordinatorStep<'_> {

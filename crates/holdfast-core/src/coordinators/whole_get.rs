@@ -16,10 +16,11 @@ use crate::replica::step::Step;
 use crate::types::bucket::BucketSettings;
 use crate::types::ids::{NodeId, VersionId};
 use crate::types::place::Place;
+use crate::types::reserved::LOCK_READ;
 use crate::wire::fault::timed_out_read;
 use crate::wire::message::{Message, OpId, ReadResult, RecordCopy};
 use crate::wire::operation::{Operation, Progress};
-use crate::wire::request::{Answer, Get, GetOutcome, LOCK_READ, ReadFault, ReadGap, WantedBodies};
+use crate::wire::request::{Answer, Get, GetOutcome, ReadFault, ReadGap, WantedBodies};
 
 /// The receiver of a whole get's result: a client, or a write that waits for a round.
 pub(crate) trait WholeReader: Send {

@@ -25,6 +25,7 @@ use crate::types::erasure::{PieceId, PieceRange};
 use crate::types::fingerprint::KeyRange;
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Tick};
+use crate::types::reserved::PAST_DAMAGE;
 use crate::types::response_times::DiskWork;
 use crate::types::storage::{
     Batch, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, Space, WriteSeq,
@@ -33,7 +34,7 @@ use crate::wire::load::{KeyRows, Load, LoadToken};
 use crate::wire::message::{ComparisonSubject, Envelope, Message, ReadResult, Refusal};
 use crate::wire::operation::OperationEvent;
 use crate::wire::piece_message::{PieceReply, PieceRequest};
-use crate::wire::request::{ClientRequest, PAST_DAMAGE};
+use crate::wire::request::ClientRequest;
 
 /// The kinds of disk work that a chunk's read reply counts for. The reply does not say if it was a background read.
 const READS: &[DiskWork] = &[DiskWork::ChunkRead, DiskWork::BackgroundRead];

@@ -13,10 +13,10 @@ use crate::replica::disk::guarantor::Guarantor;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::ids::{NodeId, RequestId};
+use crate::types::reserved::LAST_RESORT_READ;
 use crate::wire::effect::Effect;
 use crate::wire::message::OpId;
 use crate::wire::piece_message::{PieceRequest, ReadOnlyQuestion};
-use crate::wire::request::LAST_RESORT_READ;
 
 impl Node {
     /// Sets whether the runtime has read-only disks, and so answers [`Effect::AskReadOnlyDisks`].

@@ -25,9 +25,10 @@ use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_co
 use crate::replica::step::Step;
 use crate::types::bucket::{Bucket, BucketState};
 use crate::types::ids::{NodeId, SYSTEM_BUCKET, Tick};
-use crate::types::old_copy::{GIVEN_UP_PREFIX, OldRecordsCursor, ROLLED_BACK_KEY};
+use crate::types::old_copy::{OldRecordsCursor, ROLLED_BACK_KEY};
 use crate::types::place::{Place, after_key};
 use crate::types::record::Record;
+use crate::types::reserved::GIVEN_UP_PREFIX;
 use crate::types::storage::{ReadError, Space, Storage};
 use crate::wire::effect::{Effect, Notice};
 use crate::wire::format::record::decode_row;

@@ -17,13 +17,13 @@ use crate::replica::rows::counts::count_key;
 use crate::replica::rows::held::Held;
 use crate::replica::rows::versions::rebuild::corrections;
 use crate::replica::scan_skipping_corruption::END;
-use crate::trusted_time::EXPIRY_PAUSE_SETTING;
 use crate::types::content::{Revision, SiblingKind};
 use crate::types::ids::{BucketId, ObjectKey, Partition, SYSTEM_BUCKET, Tick};
 use crate::types::old_copy::{LAST_COPY_KEY, ROLLED_BACK_KEY};
 use crate::types::paxos::{AcceptorState, round_tick};
 use crate::types::place::{BUCKET_PREFIX_BYTES, Place, after_key};
 use crate::types::record::Record;
+use crate::types::reserved::EXPIRY_PAUSE_SETTING;
 use crate::types::storage::{Batch, ReadError, Space, Storage, Visit};
 use crate::wire::format::record::{decode_row, encode_row};
 use crate::wire::format::rows::{decode, encode, encode_counts};
@@ -81,7 +81,6 @@ pub fn is_condemned(rows: &dyn OldRows) -> bool {
 /// `pause_ms` is asked with the saved registry. If it returns the present time, expiry is paused (rule U6).
 pub fn reconcile(
     storage: &mut dyn Storage,
-    is_last_copy: bool,
     pause_ms: &dyn Fn(&Registry) -> Option<u64>,
 ) -> Result<Reconciled, ReadError> {
     let (mut found, mut registry, mut registry_place) = (Reconciled::default(), Registry::default(), None);
@@ -158,9 +157,7 @@ pub fn reconcile(
     for key in [IDENTITY_KEY, ROLLED_BACK_KEY] {
         batch.remove(Space::Meta, key.to_vec());
     }
-    if is_last_copy {
-        batch.put(Space::Meta, LAST_COPY_KEY.to_vec(), Bytes::new());
-    }
+    batch.put(Space::Meta, LAST_COPY_KEY.to_vec(), Bytes::new());
     storage.write(batch);
     Ok(found)
 }

@@ -17,6 +17,7 @@ use crate::types::ids::{NodeId, RequestId};
 use crate::types::invariant::{DeletionCheck, RefusedDeletions};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
+use crate::types::reserved::PAST_DAMAGE;
 use crate::types::response_times::{DiskWork, WorkTimes};
 use crate::types::storage::Storage;
 use crate::types::time::Now;
@@ -26,7 +27,7 @@ use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, Message, MessageHeader, MultipartRow, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::piece_message::{PieceReply, PieceRequest};
-use crate::wire::request::{PAST_DAMAGE, WantedBodies};
+use crate::wire::request::WantedBodies;
 
 /// The pause before a load of rows that was refused is retried, in milliseconds.
 pub(crate) const LOAD_AGAIN_MS: u64 = 100;

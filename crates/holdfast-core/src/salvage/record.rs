@@ -31,8 +31,8 @@ use crate::types::erasure::Piece;
 use crate::types::ids::{Dot, NodeId};
 use crate::types::quorum::majority;
 use crate::types::record::{Record, Sibling};
+use crate::types::reserved::{PAST_DAMAGE, RECALL_READ};
 use crate::wire::message::{Message, OpId, ReadResult, Refusal, repair_write};
-use crate::wire::request::{PAST_DAMAGE, RECALL_READ};
 use crate::wire::salvage::{Recollection, RecordOffer, SalvageOutcome};
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,9 +6,7 @@
 //! **Invariant**: the class decides only when work is done, never what is done.
 
 use crate::types::ids::RequestId;
-
-/// The request id in the header of a message of background work.
-const BACKGROUND_REQUEST: RequestId = RequestId(u128::MAX - 2);
+use crate::types::reserved::BACKGROUND_REQUEST;
 
 /// The ratio of clients' disk time to that of all background work, while clients wait for a disk.
 pub const CLIENT_WEIGHT: u32 = 4;

@@ -38,6 +38,7 @@ pub(crate) mod random;
 pub mod record;
 pub mod repair;
 mod request_id;
+pub mod reserved;
 pub(crate) mod response_times;
 pub mod scrub;
 pub mod sealed;

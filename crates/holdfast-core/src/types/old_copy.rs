@@ -11,7 +11,7 @@ use crate::types::storage::Space;
 /// The key of a [`Space::Meta`] row that exists until a rolled-back disk is refilled. The store creates it empty.
 pub const ROLLED_BACK_KEY: &[u8] = b"rolled-back";
 
-/// The key of an empty [`Space::Meta`] row that exists from `holdfast salvage --as-last-copy` until the refill has ended.
+/// The key of an empty [`Space::Meta`] row that exists from a mend by `holdfast salvage` until the refill has ended.
 pub const LAST_COPY_KEY: &[u8] = b"last-copy";
 
 /// The key of a [`Space::Meta`] row that has, during a refill, the creation time of the rows that were set aside.
@@ -20,10 +20,6 @@ pub(crate) const OLD_ROWS_BORN_KEY: &[u8] = b"old-rows-born";
 /// The key of an empty [`Space::Meta`] row that exists from the decision that set-aside rows need a salvage until the
 /// runtime has marked them, so that a crash between the two loses no mark (rule U3).
 pub(crate) const MARK_DUE_KEY: &[u8] = b"old-rows-mark-due";
-
-/// Each giving up leaves a setting with this prefix and its time in Unix milliseconds (rule U3). Backups skip the prefix
-/// `replaced/`, and gateways cannot write under it.
-pub(crate) const GIVEN_UP_PREFIX: &str = "replaced/given-up/";
 
 /// The data that stays in use when a disk proves to be an old copy.
 #[derive(Clone, Copy, Debug)]

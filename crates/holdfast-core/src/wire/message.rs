@@ -384,7 +384,7 @@ pub enum ReadResult {
     Same,
     Copy(RecordCopy),
     Versions(VersionsHeld),
-    /// What the member remembers of the key. Only a read with the id [`RECALL_READ`](crate::wire::request::RECALL_READ)
+    /// What the member remembers of the key. Only a read with the id [`RECALL_READ`](crate::types::reserved::RECALL_READ)
     /// gets this answer.
     Recalled(Box<Recollection>),
 }

@@ -46,30 +46,6 @@ pub enum Request {
     WholeList(List),
 }
 
-/// The request id that makes a whole read a *salvage read* (rule M11): members answer it even if they abstain, and it
-/// needs no home. Other reads have no id.
-pub const SALVAGE_READ: RequestId = RequestId(u128::MAX);
-
-/// The request id of the whole read before the first lock of a null version (rule V8). A member answers it only if it
-/// will refuse every write with earlier settings.
-pub(crate) const LOCK_READ: RequestId = RequestId(u128::MAX - 1);
-
-/// The request id of the read by which a salvage asks what a member remembers of a key (rule R6). The answer is
-/// [`ReadResult::Recalled`](crate::wire::message::ReadResult::Recalled).
-pub const RECALL_READ: RequestId = RequestId(u128::MAX - 4);
-
-/// The request id that marks the retry of a failed chunk read, and its messages. Members then also offer the pieces on
-/// the read-only disks of their hosts (rule R6).
-pub const LAST_RESORT_READ: RequestId = RequestId(u128::MAX - 3);
-
-/// The request id that makes a whole get an *audit read* (rule U1), which fails with [`ReadFault::Lost`] if no member
-/// has an intact copy. Releases before 0.6.0 ignore it, and never give that answer.
-pub const AUDIT_READ: RequestId = RequestId(u128::MAX - 8);
-
-/// The request id of messages to a member that has called its copy of a key damaged (rules R6, U1). A read is answered
-/// like a [`RECALL_READ`], with as much as is intact. A write replaces what is damaged. Releases before 0.6.0 ignore it.
-pub(crate) const PAST_DAMAGE: RequestId = RequestId(u128::MAX - 9);
-
 impl Request {
     #[must_use]
     pub const fn is_read(&self) -> bool {

@@ -101,7 +101,7 @@ pub enum SalvageOutcome {
     Refused(Refusal),
 }
 
-/// A member's answer to a read with the id [`RECALL_READ`](crate::wire::request::RECALL_READ). Times are in Unix
+/// A member's answer to a read with the id [`RECALL_READ`](crate::types::reserved::RECALL_READ). Times are in Unix
 /// milliseconds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recollection {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use holdfast_core::types::ids::RequestId;
-use holdfast_core::wire::request::{Answer, List, ListOutcome, ReadFault, ReadGap, Request, SALVAGE_READ};
+use holdfast_core::types::reserved::SALVAGE_READ;
+use holdfast_core::wire::request::{Answer, List, ListOutcome, ReadFault, ReadGap, Request};
 use holdfast_s3::encoding::binary::{base64, from_base64};
 use tokio::time::Instant;
 

@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId};
+use holdfast_core::types::reserved::SALVAGE_READ;
 use holdfast_core::wire::format::limit::SEARCH_BYTES_MAX;
 use holdfast_core::wire::request::{
-    Answer, Get, GetOutcome, ObjectCount, Put, PutOutcome, ReadFault, ReadGap, Request, SALVAGE_READ, StateChange,
-    Upload, UploadInfo, UploadPart, UploadStep, WriteError, WriteFault,
+    Answer, Get, GetOutcome, ObjectCount, Put, PutOutcome, ReadFault, ReadGap, Request, StateChange, Upload,
+    UploadInfo, UploadPart, UploadStep, WriteError, WriteFault,
 };
 
 use super::ClusterClient;

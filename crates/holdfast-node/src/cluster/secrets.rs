@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use holdfast_core::types::reserved::NODES_NOTES_PREFIX;
 use holdfast_core::wire::request::{ReadFault, WriteError};
 use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, ROOT_KEY};
 
@@ -23,8 +24,6 @@ pub const TOKEN_KEY: &str = "token-key";
 pub const ROOT_KEY_SETTING: &str = "secret/root-key";
 /// The setting with the admin token, once that was replaced.
 pub const ADMIN_TOKEN_SETTING: &str = "secret/admin-token";
-
-const REPLACED: &str = "replaced/";
 
 /// Tells admin tokens apart without revealing them.
 #[must_use]
@@ -81,7 +80,7 @@ impl ClusterClient {
 
     /// Whether `token` has been replaced by another admin token. This also works on a gateway.
     pub async fn is_admin_token_outdated(&self, token: &str) -> Result<bool, ReadFault> {
-        let note = self.setting(&[REPLACED, ADMIN_TOKEN].concat()).await?;
+        let note = self.setting(&[NODES_NOTES_PREFIX, ADMIN_TOKEN].concat()).await?;
         Ok(note.is_some_and(|note| !note.ends_with(&token_fingerprint(token))))
     }
 
@@ -92,14 +91,18 @@ impl ClusterClient {
 
     /// When a secret was last replaced. The time rises with each replacement, whatever clocks say.
     pub async fn replaced_ms(&self, name: &str) -> Result<Option<u64>, ReadFault> {
-        Ok(self.setting(&[REPLACED, name].concat()).await?.as_ref().map(time_in))
+        Ok(self
+            .setting(&[NODES_NOTES_PREFIX, name].concat())
+            .await?
+            .as_ref()
+            .map(time_in))
     }
 
     /// When each secret was last replaced, by name. Secrets that were never replaced are absent.
     pub async fn replacements(&self) -> Result<Vec<(String, u64)>, ReadFault> {
-        let notes = self.settings(REPLACED).await?.into_iter();
+        let notes = self.settings(NODES_NOTES_PREFIX).await?.into_iter();
         Ok(notes
-            .map(|(name, note)| (name.replacen(REPLACED, "", 1), time_in(&note)))
+            .map(|(name, note)| (name.replacen(NODES_NOTES_PREFIX, "", 1), time_in(&note)))
             .collect())
     }
 
@@ -108,7 +111,9 @@ impl ClusterClient {
             let at_ms = unix_ms().max(last.map_or(0, time_in).saturating_add(1));
             Some(format!("{at_ms} {fingerprint}").trim_end().into())
         };
-        self.change_setting(&[REPLACED, name].concat(), next).await.map(drop)
+        self.change_setting(&[NODES_NOTES_PREFIX, name].concat(), next)
+            .await
+            .map(drop)
     }
 }
 

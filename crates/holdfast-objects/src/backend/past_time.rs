@@ -9,10 +9,10 @@
 //!
 //! **Weak**: once the tick of a clock that was ahead has passed, the writes above it count as made at that time.
 
-use holdfast_core::trusted_time::TIME_SETTING;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::Dot;
 use holdfast_core::types::import::{IMPORT_BOUNDARY, date_of_tick};
+use holdfast_core::types::reserved::TIME_SETTING;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::request::{List, ListScope, Listed, PageEntry, ReadFault};
 use holdfast_node::clock::shown_date_ms;

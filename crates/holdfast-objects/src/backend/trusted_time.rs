@@ -8,8 +8,9 @@
 use std::sync::Arc;
 
 use holdfast_core::gossip::CLOCK_OFF_MS;
-use holdfast_core::trusted_time::{EXPIRY_PAUSE_SETTING, TIME_SETTING, TimeVerdict, TrustedTime};
+use holdfast_core::trusted_time::{TimeVerdict, TrustedTime};
 use holdfast_core::types::planted::Planted;
+use holdfast_core::types::reserved::{EXPIRY_PAUSE_SETTING, TIME_SETTING};
 use holdfast_node::clock::unix_ms;
 use http::StatusCode;
 

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use holdfast_core::gossip::CLOCK_OFF_MS;
 use holdfast_core::registry::Registry;
-use holdfast_core::trusted_time::{TIME_SETTING, TimeVerdict, TrustedTime};
+use holdfast_core::trusted_time::{TimeVerdict, TrustedTime};
 use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::reserved::TIME_SETTING;
 use holdfast_node::clock::{steady_since_ms, unix_ms};
 use holdfast_s3::encoding::time::iso_date;
 use tracing::{info, warn};

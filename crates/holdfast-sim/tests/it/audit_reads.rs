@@ -1,8 +1,9 @@
 //! An audit read calls a version lost only if every member has answered (rule U1).
 
+use holdfast_core::types::reserved::AUDIT_READ;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::{AUDIT_READ, Answer, Get, ReadFault, Request, WantedBodies};
+use holdfast_core::wire::request::{Answer, Get, ReadFault, Request, WantedBodies};
 
 use crate::one_key::{damage, four_nodes, must_put, place, value};
 use crate::small_cluster::{SmallCluster, key, node_at, settings};

@@ -1,6 +1,7 @@
 //! Salvage reads find what is left where whole reads fail (rule M11).
 
-use holdfast_core::wire::request::{Answer, Get, List, Listed, Request, SALVAGE_READ, WantedBodies};
+use holdfast_core::types::reserved::SALVAGE_READ;
+use holdfast_core::wire::request::{Answer, Get, List, Listed, Request, WantedBodies};
 
 use crate::one_key::{four_nodes, must_put, sloppy_value};
 use crate::small_cluster::{SmallCluster, key, settings};

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use holdfast_core::registry::{RegistryEntry, StoredSetting, system_settings};
-use holdfast_core::trusted_time::{TIME_SETTING, TrustedTime};
+use holdfast_core::trusted_time::TrustedTime;
 use holdfast_core::types::ids::{PartId, UploadId};
 use holdfast_core::types::planted::Planted;
+use holdfast_core::types::reserved::TIME_SETTING;
 use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{Answer, Request, Upload, UploadPart, UploadState, UploadStep, WriteChunk};
 

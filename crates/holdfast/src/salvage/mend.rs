@@ -147,7 +147,7 @@ impl MendTask<'_> {
             is_last_copy: self.is_last_copy,
             reconcile: &mut |storage, may_have_lost_rows| {
                 let pause_ms = |registry: &Registry| (may_have_lost_rows && has_expiry(registry)).then(unix_ms);
-                reconcile(storage, self.has_peers, &pause_ms).map(|found| *reconciled.borrow_mut() = found)
+                reconcile(storage, &pause_ms).map(|found| *reconciled.borrow_mut() = found)
             },
             report: &mut |mended, rows| {
                 report = MendReport::new(self, mended, rows, &reconciled.borrow());

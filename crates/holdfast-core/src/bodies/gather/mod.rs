@@ -30,12 +30,12 @@ use crate::types::event::ClusterEvent;
 use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
+use crate::types::reserved::LAST_RESORT_READ;
 use crate::types::response_times::JUDGE_AGAIN_MS;
 use crate::types::storage::{ChunkHeader, PieceSlice, StoredPiece};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::OperationEvent;
 use crate::wire::piece_message::{HeldPieces, PieceReply, PieceRequest};
-use crate::wire::request::LAST_RESORT_READ;
 
 pub(super) use in_parts::GatherInParts;
 pub(super) use plan::Source;

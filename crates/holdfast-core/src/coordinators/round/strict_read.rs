@@ -19,10 +19,11 @@ use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::paxos::Ballot;
 use crate::types::quorum::{QuorumState, Tally, Vote};
+use crate::types::reserved::SALVAGE_READ;
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Envelope, Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
-use crate::wire::request::{Answer, ClientRequest, ReadFault, Request, SALVAGE_READ};
+use crate::wire::request::{Answer, ClientRequest, ReadFault, Request};
 
 /// After a read has waited this long for a round, this home finishes the round itself, as its proposer may be gone.
 const FINISH_AFTER_US: u64 = 200_000;

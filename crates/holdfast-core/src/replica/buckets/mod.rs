@@ -17,13 +17,14 @@ use crate::layout::{Layout, MemberRole, N_ALL};
 use crate::registry::{N_DEFAULT, Registry};
 use crate::registry_history::RegistryHistory;
 use crate::replica::step::{Io, Step};
-use crate::trusted_time::{TIME_SETTING, TrustedTime};
+use crate::trusted_time::TrustedTime;
 use crate::types::bucket::{BucketSettings, BucketState, Copies, Versioning};
 use crate::types::ids::{BucketId, NodeId, ObjectKey, Partition, SYSTEM_BUCKET};
 use crate::types::import::ImportState;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{Tally, majority};
+use crate::types::reserved::TIME_SETTING;
 use crate::wire::effect::{Effect, Notice};
 use crate::wire::message::Refusal;
 

@@ -9,6 +9,7 @@ use crate::replica::disk::clock::was_ahead;
 use crate::replica::disk::refill::is_rolled_back;
 use crate::types::announcement::FormerActor;
 use crate::types::ids::{ActorId, Tick};
+use crate::types::old_copy::LAST_COPY_KEY;
 use crate::types::storage::{Batch, ReadError, Space, Storage};
 
 pub(in crate::replica) const IDENTITY_KEY: &[u8] = b"identity";
@@ -80,6 +81,10 @@ impl Identity {
         // A member with peers gives up in `refill.rs`, which checks that a registry remains (rule U4). So does a disk
         // that was restored from an old copy, because it must first merge its old records (rule T7).
         let gives_up = config.gives_up_lost_data && is_alone && !is_rolled_back(storage);
+        if is_alone {
+            // A sole member needs no refill after a salvage, so nothing else would remove this row.
+            batch.remove(Space::Meta, LAST_COPY_KEY.to_vec());
+        }
         let identity = match storage.get(Space::Meta, IDENTITY_KEY)? {
             None => Self {
                 actor: config.fresh_actor,

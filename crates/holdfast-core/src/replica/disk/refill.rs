@@ -21,10 +21,9 @@ use crate::replica::step::Step;
 use crate::types::bucket::{BucketState, Copies};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::member::facts::Trust;
-use crate::types::old_copy::{
-    GIVEN_UP_PREFIX, LAST_COPY_KEY, MARK_DUE_KEY, OLD_ROWS_BORN_KEY, OldRecordsCursor, ROLLED_BACK_KEY,
-};
+use crate::types::old_copy::{LAST_COPY_KEY, MARK_DUE_KEY, OLD_ROWS_BORN_KEY, OldRecordsCursor, ROLLED_BACK_KEY};
 use crate::types::place::Place;
+use crate::types::reserved::GIVEN_UP_PREFIX;
 use crate::types::storage::{Batch, Space, Storage};
 use crate::wire::effect::{Effect, Notice};
 
@@ -33,7 +32,7 @@ use crate::wire::effect::{Effect, Notice};
 pub struct RefillStatus {
     /// The disk was an old copy. It has kept its pieces, and its records have been moved aside.
     pub is_rolled_back: bool,
-    /// The disk was mended by `holdfast salvage --as-last-copy`, so it has its intact rows, with those of the registry.
+    /// The disk was mended by `holdfast salvage`, so it has its intact rows, with those of the registry.
     pub is_last_copy: bool,
     /// The refill has copied from every reachable member with complete data, but needs further members to finish.
     pub is_stuck: bool,
@@ -281,10 +280,11 @@ impl Disk<'_> {
     }
 
     /// Whether this disk is a home in this partition, and has copied it from no home with complete data. For a lost disk
-    /// the count of compared homes decides instead, unless the partition has no other home (rule U4).
+    /// the count of compared homes decides instead, unless it is empty and the partition has no other home (rule U4).
     pub(super) fn lacks_sound_home(&self, partition: Partition, n: Copies) -> bool {
         let (refill, homes) = (&self.state.refill, || self.layout().old_homes(partition, n));
-        (refill.status.is_rolled_back || homes().count() == 1 && self.layout().members().len() > 1)
+        let is_emptied = !refill.status.is_last_copy && self.layout().members().len() > 1;
+        (refill.status.is_rolled_back || is_emptied && homes().count() == 1)
             && homes().any(|home| home == self.me())
             && !homes().any(|home| self.state.trust.has_copied(home) && !refill.fellows.contains(&home))
     }

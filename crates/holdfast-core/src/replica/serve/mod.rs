@@ -28,9 +28,10 @@ use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
 use crate::types::record::Record;
+use crate::types::reserved::{LOCK_READ, PAST_DAMAGE, RECALL_READ, SALVAGE_READ};
 use crate::wire::format::record::record_digest;
 use crate::wire::message::{Envelope, Message, ReadResult, RecordCopy, Refusal};
-use crate::wire::request::{LOCK_READ, PAST_DAMAGE, RECALL_READ, SALVAGE_READ, WantedBodies};
+use crate::wire::request::WantedBodies;
 
 /// Answers a member's request. Replies to this node's own operations do not come here.
 pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope) {

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_core::wire::request::{Answer, LAST_RESORT_READ, ReadChunk, ReadFault, Request};
+use holdfast_core::types::reserved::LAST_RESORT_READ;
+use holdfast_core::wire::request::{Answer, ReadChunk, ReadFault, Request};
 use tokio::time::Instant;
 
 use crate::cluster::ClusterClient;

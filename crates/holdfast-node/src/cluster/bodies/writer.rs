@@ -13,11 +13,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::config::MESSAGE_LIFE_MS;
-use holdfast_core::trusted_time::{TIME_SETTING, TrustedTime};
+use holdfast_core::trusted_time::TrustedTime;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::{CHUNK_BYTES, INLINE_BYTES_MAX, Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId};
+use holdfast_core::types::reserved::TIME_SETTING;
 use holdfast_core::wire::request::{Answer, Request, StateChange, WriteChunk, WriteError, WriteFault};
 use holdfast_store::buffers::BodyBuffer;
 use tokio::time::Instant;

@@ -2,6 +2,7 @@
 //!
 //! **Invariant**: a setting that is not listed here is a gap in every backup, so none is left out silently (rule M11).
 
+use holdfast_core::types::reserved::NODES_NOTES_PREFIX;
 use holdfast_node::cluster::NAMED_KEYS;
 use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS, REPLICATION_ORDERS};
 use holdfast_s3::configuration::{BucketProperty, ConfigurationKind, KINDS};
@@ -44,7 +45,7 @@ const LEFT_OUT: &[&str] = &[
     // A backup leaves out the cluster's own secrets, on which its sessions and share links depend.
     STAGED_KEY,
     "encryption/cluster-keys",
-    "replaced/",
+    NODES_NOTES_PREFIX,
     "secret/admin-token",
     "secret/configured-root-key",
     "secret/gateway-token",

@@ -4,7 +4,7 @@
 //! rows, and no job gets a trusted time until an operator removes it.
 
 use holdfast_core::registry::Registry;
-use holdfast_core::trusted_time::EXPIRY_PAUSE_SETTING;
+use holdfast_core::types::reserved::EXPIRY_PAUSE_SETTING;
 use tracing::info;
 
 use super::job::setting_of;

@@ -8,8 +8,9 @@ use holdfast_core::types::bucket::{Bucket, BucketSettings};
 use holdfast_core::types::content::{BodyForm, ManifestPart};
 use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId, RequestId, VersionId};
 use holdfast_core::types::record::Record;
+use holdfast_core::types::reserved::AUDIT_READ;
 use holdfast_core::wire::format::rows::decode_manifest;
-use holdfast_core::wire::request::{AUDIT_READ, Answer, Get, GetOutcome, ReadChunk, ReadFault, Request, WantedBodies};
+use holdfast_core::wire::request::{Answer, Get, GetOutcome, ReadChunk, ReadFault, Request, WantedBodies};
 
 use super::LostObjects;
 use crate::error::OperationError;

@@ -10,11 +10,11 @@ use holdfast_core::node::Node;
 use holdfast_core::types::garbage::GcReply;
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
+use holdfast_core::types::reserved::SALVAGE_READ;
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::{Envelope, Message, OpId, WritePurpose};
 use holdfast_core::wire::piece_message::{MakeOutcome, PieceReply};
 use holdfast_core::wire::pull_message::PullReply;
-use holdfast_core::wire::request::SALVAGE_READ;
 use holdfast_core::wire::round_message::RoundReply;
 
 use crate::checkers::layouts::fences::stamp_of;

@@ -7,6 +7,7 @@ use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{ActorId, Dot, NodeId, RequestId, SYSTEM_BUCKET, Tick};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::{Record, Sibling};
+use holdfast_core::types::reserved::GIVEN_UP_PREFIX;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::format::record::{bytes_digest, decode_row};
 use holdfast_core::wire::format::rows::encode_entry;
@@ -285,7 +286,7 @@ impl Monitor {
 fn is_record_of_giving_up(change: &RowChange) -> bool {
     let place = Place::parse(&change.key).filter(|(place, _)| place.bucket == SYSTEM_BUCKET);
     let name = place.as_ref().and_then(|(place, _)| place.key.strip_prefix("s/"));
-    let Some(name) = name.filter(|name| name.starts_with("replaced/given-up/")) else {
+    let Some(name) = name.filter(|name| name.starts_with(GIVEN_UP_PREFIX)) else {
         return false;
     };
     let entry = RegistryEntry::Setting(StoredSetting {

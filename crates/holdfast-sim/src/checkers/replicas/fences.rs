@@ -11,10 +11,11 @@ use holdfast_core::types::ids::{BucketId, SYSTEM_BUCKET};
 use holdfast_core::types::import::IMPORT_BOUNDARY;
 use holdfast_core::types::paxos::Ballot;
 use holdfast_core::types::place::Place;
+use holdfast_core::types::reserved::SALVAGE_READ;
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::rows::decode_upload;
 use holdfast_core::wire::message::{Envelope, Message, MultipartRow, ReplicaWrite, WritePurpose};
-use holdfast_core::wire::request::{SALVAGE_READ, UploadState};
+use holdfast_core::wire::request::UploadState;
 use holdfast_core::wire::round_message::{RoundReply, RoundRequest};
 
 use super::inclusion::{VersionClass, class_of, register_in, register_of};

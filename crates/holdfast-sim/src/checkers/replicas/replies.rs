@@ -6,9 +6,10 @@
 
 use holdfast_core::types::content::BodyForm;
 use holdfast_core::types::fingerprint::Digest;
-use holdfast_core::types::ids::{RequestId, VersionId};
+use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
+use holdfast_core::types::reserved::LOCK_READ;
 use holdfast_core::types::storage::Space;
 use holdfast_core::types::version::VersionQuestion;
 use holdfast_core::wire::format::record::record_digest;
@@ -27,8 +28,6 @@ use crate::promise::Promise;
 use crate::truth::n_of_any;
 use crate::truth::row_history::{RowValue, record_in, version_range};
 
-/// The id of the read before a lock, whose reply waits for a sync (rule V8).
-const LOCK_READ: RequestId = RequestId(u128::MAX - 1);
 pub const CHANGED: Objection = Objection::Declined("the rows have changed since the request arrived");
 
 pub fn check(step: &MemberStep<'_>, asked: &[Asked], reply: &Message, verdicts: &mut Rulings) {

@@ -3,7 +3,7 @@
 use holdfast_core::config::MESSAGE_LIFE_MS;
 use holdfast_core::layout::LayoutChange;
 use holdfast_core::layout::LayoutEdit::Remove;
-use holdfast_core::node::Input;
+use holdfast_core::node::{Input, reconcile};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::SYSTEM_BUCKET;
 use holdfast_core::types::member::facts::Trust;
@@ -163,6 +163,11 @@ fn the_only_home_waits_for_an_operator_also_after_a_second_rollback() {
     }
     give_up(&mut cluster, &[a]);
     assert!(stored(&cluster, a, "k").is_some());
+    // A salvage keeps the intact rows, and has reported the others. The status once called that a loss to give up.
+    reconcile(&mut cluster.nodes[a].1, &|_| None).expect("intact rows");
+    cluster.restart_as(a, true);
+    cluster.pass_ms(REFILL_MS);
+    assert!(cluster.nodes[a].0.trust() == Trust::Sound && stored(&cluster, a, "k").is_some());
     cluster.wipe(a, true);
     cluster.pass_ms(REFILL_MS);
     assert!(is_stuck(&cluster, a));
