@@ -175,7 +175,7 @@ async fn failure_once_stuck(rest: &RestClient) -> Failure {
                 found.problem,
                 "do what `holdfast cluster status` says, and erase nothing",
             );
-            let state = Changes::Partial("the recovery has begun, and goes on once the damage is mended".to_owned());
+            let state = Changes::Partial("the change of the members goes on once that is resolved".to_owned());
             return failure.changes(state).exit(Exit::Partly);
         }
     }
