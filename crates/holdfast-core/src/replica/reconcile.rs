@@ -157,9 +157,19 @@ pub fn reconcile(
     for key in [IDENTITY_KEY, ROLLED_BACK_KEY] {
         batch.remove(Space::Meta, key.to_vec());
     }
-    batch.put(Space::Meta, LAST_COPY_KEY.to_vec(), Bytes::new());
+    // A salvage cannot report what an emptied disk has lost, so its refill must still wait for an operator (rule U4).
+    if !was_emptied(storage)? {
+        batch.put(Space::Meta, LAST_COPY_KEY.to_vec(), Bytes::new());
+    }
     storage.write(batch);
     Ok(found)
+}
+
+/// Whether these rows began on an empty disk, and have not been complete since.
+fn was_emptied(storage: &dyn Storage) -> Result<bool, ReadError> {
+    let identity = (storage.get(Space::Meta, IDENTITY_KEY)?).and_then(|row| Identity::decode(&row));
+    let is_incomplete = identity.is_some_and(|(identity, _)| matches!(identity.disk, DataState::New | DataState::Lost));
+    Ok(is_incomplete && storage.get(Space::Meta, ROLLED_BACK_KEY)?.is_none())
 }
 
 /// Writes the setting that pauses expiry, as a round would, into the shard of `neighbour`, which is any row of the

@@ -60,7 +60,7 @@ pub(crate) struct MemberReport {
     /// The member refills because its disk was rolled back to an older state, not lost (rule T7).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_rolled_back: bool,
-    /// The member refills after `holdfast salvage --as-last-copy`, which has given it its intact rows (rule U4).
+    /// The member refills after a mend by `holdfast salvage`, which has given it its intact rows (rule U4).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_last_copy: bool,
     /// Whether the member's refill waits for members that are down or refilling too.

@@ -171,6 +171,11 @@ fn the_only_home_waits_for_an_operator_also_after_a_second_rollback() {
     cluster.wipe(a, true);
     cluster.pass_ms(REFILL_MS);
     assert!(is_stuck(&cluster, a));
+    // A salvage of the emptied disk finds no damage, so it must not take the place of the operator's consent.
+    reconcile(&mut cluster.nodes[a].1, &|_| None).expect("intact rows");
+    cluster.restart_as(a, true);
+    cluster.pass_ms(REFILL_MS);
+    assert!(is_stuck(&cluster, a));
     give_up(&mut cluster, &[a]);
 }
 
