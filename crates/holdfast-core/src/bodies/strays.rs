@@ -95,7 +95,10 @@ pub(crate) fn list_chunk(step: &mut ReplicaStep<'_>, partition: Partition, id: C
 
 /// Ends the pause when a member stops abstaining, because it can confirm its pieces only from then on. Its refill of
 /// pieces waits for the worklist meanwhile (rule E8).
-fn hurry_after_abstention(step: &mut ReplicaStep<'_>) {
+pub(crate) fn hurry_after_abstention(step: &mut ReplicaStep<'_>) {
+    if step.chunks().pieces().strays.count == 0 {
+        return;
+    }
     let facts = (step.layout().members().iter()).filter_map(|member| step.membership().gossip.facts_of(member.id));
     let abstaining = facts.filter(|facts| facts.trust != Trust::Sound).count();
     let list = &mut step.chunks_mut().pieces_mut().strays;
@@ -127,9 +130,6 @@ pub(crate) struct StraysOp {
 impl StraysOp {
     pub(crate) fn spawn_if_due(step: &mut ReplicaStep<'_>) {
         let now = step.now();
-        if step.chunks().pieces().strays.count > 0 {
-            hurry_after_abstention(step);
-        }
         if step
             .chunks()
             .pieces()

@@ -6,6 +6,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::bodies::strays::hurry_after_abstention;
 use crate::gossip::{MemberView, PeerVerdict};
 use crate::node::{Node, NodeDispatch};
 use crate::replica::disk::announce::AnnounceOp;
@@ -165,7 +166,7 @@ impl NodeDispatch<'_> {
         self.step.anti_entropy_mut().gc_mut().member_heard(from);
         self.step.disk_mut().note_bounds();
         self.send_layout_if_behind(from);
-        self.apply_gossip_verdicts();
+        self.follow_gossip();
     }
 
     pub(super) fn timer(&mut self) {
@@ -176,9 +177,14 @@ impl NodeDispatch<'_> {
         if !io.membership.older_members.is_empty() {
             io.membership.judge_older_members(io.now, &io.config.layout, io.effects);
         }
-        self.apply_gossip_verdicts();
+        self.follow_gossip();
         let io = self.step.io_mut();
         io.membership.chord_timer(io.now, io.effects);
+    }
+
+    fn follow_gossip(&mut self) {
+        self.apply_gossip_verdicts();
+        hurry_after_abstention(self.step.replica_mut());
     }
 
     /// Reacts to members that gossip has newly declared down or up. Operations are notified only of connected members,

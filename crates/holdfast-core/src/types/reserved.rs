@@ -49,3 +49,25 @@ pub const EXPIRY_PAUSE_SETTING: &str = "replaced/expiry-paused";
 
 /// Each giving up leaves a setting with this prefix and its time in Unix milliseconds (rule U3).
 pub const GIVEN_UP_PREFIX: &str = "replaced/given-up/";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_values_are_those_that_releases_exchange() {
+        let ids = [
+            SALVAGE_READ,
+            LOCK_READ,
+            BACKGROUND_REQUEST,
+            LAST_RESORT_READ,
+            RECALL_READ,
+            AUDIT_READ,
+            PAST_DAMAGE,
+        ];
+        assert_eq!(ids.map(|id| !id.0), [0, 1, 2, 3, 4, 8, 9]);
+        assert_eq!(NODES_NOTES_PREFIX, "replaced/");
+        let notes = [TIME_SETTING, EXPIRY_PAUSE_SETTING, GIVEN_UP_PREFIX].map(|name| name.strip_prefix("replaced/"));
+        assert_eq!(notes, ["trusted-time", "expiry-paused", "given-up/"].map(Some));
+    }
+}

@@ -7,6 +7,7 @@
 use holdfast_core::registry::RegistryEntry;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{BucketId, SYSTEM_BUCKET};
+use holdfast_core::types::reserved::NODES_NOTES_PREFIX;
 use holdfast_core::wire::format::rows::{EntryRow, decode_entry_row, encode_entry_with};
 use holdfast_core::wire::request::{Answer, PageEntry, Put, PutValue, Request};
 use holdfast_s3::configuration::replication::REPLICATION;
@@ -18,10 +19,9 @@ const SECRET_ROWS: &str = "s/secret/";
 /// A gateway reads this setting as a fingerprint, and so notices when the root key is replaced.
 const ROOT_KEY_ROW: &str = "s/secret/root-key";
 /// Prefixes of registry rows that only nodes write, lest a gateway set a secret, undo a revocation or move a remote.
-const NODES_ROWS: [&str; 6] = [
+const NODES_ROWS: [&str; 5] = [
     SECRET_ROWS,
     "s/token-key",
-    "s/replaced/",
     "s/signed-out/",
     "s/remote/",
     "s/replication/",
@@ -103,6 +103,7 @@ pub(crate) fn permitted_row(put: &Put) -> Option<EntryRow> {
 fn is_nodes_row(row_key: &str) -> bool {
     let of_bucket = row_key.strip_prefix("s/bucket/").and_then(|rest| rest.split_once('/'));
     NODES_ROWS.iter().any(|rows| row_key.starts_with(rows))
+        || (row_key.strip_prefix("s/")).is_some_and(|setting| setting.starts_with(NODES_NOTES_PREFIX))
         || of_bucket.is_some_and(|(_, kind)| [SOURCE_KIND, REPLICATION.name].contains(&kind))
 }
 

@@ -283,8 +283,8 @@ impl Disk<'_> {
     /// the count of compared homes decides instead, unless it is empty and the partition has no other home (rule U4).
     pub(super) fn lacks_sound_home(&self, partition: Partition, n: Copies) -> bool {
         let (refill, homes) = (&self.state.refill, || self.layout().old_homes(partition, n));
-        let is_emptied = !refill.status.is_last_copy && self.layout().members().len() > 1;
-        (refill.status.is_rolled_back || is_emptied && homes().count() == 1)
+        let is_empty_in_cluster = !refill.status.is_last_copy && self.layout().members().len() > 1;
+        (refill.status.is_rolled_back || is_empty_in_cluster && homes().count() == 1)
             && homes().any(|home| home == self.me())
             && !homes().any(|home| self.state.trust.has_copied(home) && !refill.fellows.contains(&home))
     }
