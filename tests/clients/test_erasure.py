@@ -108,15 +108,16 @@ def test_a_repair_heals_two_damaged_fragments_and_lists_an_object_with_three(sit
     for key in damaged:
         s3.put_object(Bucket="coded", Key=key, Body=body)
     assert_coded(data, *damaged)
+    # Fragments that are damaged in different blocks repair each other, so every flip is in the first block.
     for piece in pieces_in(data):
         if piece.index in damaged[piece.key]:
-            piece.flip_a_bit()
+            piece.flip_a_bit(share=0)
     said = site.holdfast("repair", check=False)
     assert said.returncode != 0 and "coded/lost" in said.stdout + said.stderr and "coded/healed" not in said.stdout + said.stderr
     # Without the repair, these would be the third and the fourth.
     for piece in pieces_in(data):
         if piece.key == "healed" and piece.index in (1, 2):
-            piece.flip_a_bit()
+            piece.flip_a_bit(share=0)
     assert read(s3, "coded", "healed") == body
 
 

@@ -91,6 +91,8 @@ def test_a_fault_is_no_maintenance_and_a_new_disk_is_filled_unasked(new_machine:
     dead = start_disks(machine, 3, "--unsafe-usage-day-s=2880")[1]
     name = machine.wait_for(machine.members, lambda members: dead in members)[dead]["name"]
     machine.holdfast("cluster", "maintenance", "host:a")
+    # Marks spread by gossip, and the disk that is about to die may be the only one that has them yet.
+    until(lambda: machine.logged().count("maintenance mark changed") >= 3 * 3)
     break_disk(machine, dead)
     assert "for maintenance" not in status_with(machine, "has failed")
     assert machine.holdfast("cluster", "status", check=False).returncode == UNAVAILABLE
