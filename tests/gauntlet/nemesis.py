@@ -89,7 +89,11 @@ class Nemesis:
         self.cluster.settle()
 
     def debts(self, holder):
-        return holder.owed()
+        debts = holder.owed()
+        # On one of three machines, an only disk is a home of every partition. So it never stands in for another.
+        if len(holder.disks) == 1:
+            del debts["hints"]
+        return debts
 
     def play_mixed_round(self):
         """Its change keeps the set of machines, because each of them is still to be upgraded or impaired."""
