@@ -19,7 +19,7 @@ use tracing::{info, warn};
 
 use super::drop::Drops;
 use super::group::{entry, seal};
-use super::open_segment::{Tail, reopen};
+use super::open_segment::{Tail, cut_off, reopen};
 use super::record::{
     SEGMENT_HEADER_BYTES, SegmentIdentity, identity_of_first_record, read_record, read_record_of, segment_identity,
 };
@@ -68,6 +68,13 @@ pub(crate) fn recover(
                 reopen(files, identity, end).map_err(|error| OpenError::from_io(&files.path(number), error))?;
             open = Some(reopened);
         } else if is_whole {
+            // A shortened file may end within a piece whose entry is now removed, so no deletion would free those bytes.
+            if extent.is_some()
+                && stock.short.contains(&number)
+                && let Err(error) = cut_off(files, number, end)
+            {
+                warn!(%error, segment = number.0, "the rest of a lost piece could not be removed");
+            }
             changes.push(seal(number));
         } else {
             changes.push((

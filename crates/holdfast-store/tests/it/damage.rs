@@ -246,6 +246,27 @@ fn a_lost_or_shortened_segment_is_damage() {
 }
 
 #[test]
+fn a_member_frees_the_rest_of_a_piece_that_a_shortened_segment_has_lost() {
+    let options = Options {
+        has_peers: true,
+        ..Options::default()
+    };
+    let mut subject = OnDisk::with_options("rest", options);
+    let ((kept, kept_body), (lost, lost_body)) = (chunk(1, 200_000), chunk(2, 300_000));
+    assert_eq!(subject.write_chunk(&kept, &kept_body), Ok(()));
+    assert_eq!(subject.write_chunk(&lost, &lost_body), Ok(()));
+    subject.close();
+    let path = segment(&subject, 1);
+    let bytes = fs::read(&path).expect("readable");
+    fs::write(&path, &bytes[..bytes.len() - 100_000]).expect("written");
+    subject.open();
+    assert_eq!(subject.read_chunk(&kept, 0, u32::MAX), Ok(Some(kept_body)));
+    assert_eq!(subject.read_chunk(&lost, 0, u32::MAX), Ok(None));
+    let length = fs::metadata(&path).expect("readable").len();
+    assert!(length < 220_000, "{length} bytes stay");
+}
+
+#[test]
 fn torn_tails_are_cut_off_and_what_lay_before_stays() {
     let mut subject = OnDisk::new("torn");
     let (kept, kept_body) = chunk(1, 200_000);
