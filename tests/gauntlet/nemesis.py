@@ -62,7 +62,7 @@ class Nemesis:
     def upgrade(self, binary):
         """Upgrades one machine after the other, and plays faults while the releases are mixed.
 
-        Unlike in docs/operate/upgrade.md, each machine changes its program while it has hints and strays, and the first one is killed.
+        Unlike in docs/operate/upgrade.md, each machine changes its program while it has debts, and the first one is killed.
         """
         servers = self.random.sample(self.cluster.servers, len(self.cluster.servers))
         for server, following in zip(servers, [*servers[1:], servers[0]], strict=True):
@@ -81,7 +81,7 @@ class Nemesis:
 
     @contextmanager
     def outage_with_debts(self, server, holder):
-        """Impairs a machine, and enters once the holder has hints and strays. It leaves when the status is green again."""
+        """Impairs a machine, and enters once the holder has each kind of debt. It leaves when the status is green again."""
         with self.outage(self.random.choice(NODE_OUTAGES), server):
             wait_for(f"hints and strays for {server.host}", lambda: [kind for kind, count in self.debts(holder).items() if not count])
             self.tally.say(f"outstanding: {self.debts(holder)}")
@@ -89,6 +89,7 @@ class Nemesis:
         self.cluster.settle()
 
     def debts(self, holder):
+        """Counts the hints and the strays that a machine has yet to deliver."""
         debts = holder.owed()
         # On one of three machines, an only disk is a home of every partition. So it never stands in for another.
         if len(holder.disks) == 1:

@@ -97,7 +97,7 @@ struct RecoveredSegment {
 }
 
 /// Scans an unsealed segment, and indexes its missing records. Returns `None` if it had no record and was removed. A
-/// segment with unreadable pages counts as full, so that nothing in it is cut off.
+/// segment with unreadable pages counts as full and as not whole, so that nothing in it is cut off.
 fn recover_segment(
     disk: &Disk,
     files: &SegmentFiles,
