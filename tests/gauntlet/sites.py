@@ -3,7 +3,6 @@
 import http.client
 import os
 import random
-import re
 import subprocess
 import time
 from contextlib import suppress
@@ -102,9 +101,6 @@ class Server(Machine):
             kind: round(sum(count for series, count in metrics if series.partition("{")[0] == name))
             for kind, name in (("hints", "holdfast_hints_owed"), ("strays", "holdfast_strays"))
         }
-
-    def panics(self):
-        return re.findall(r".*panicked.*\n?.*", self.log.read_text(errors="replace"))
 
 
 class Deployment:

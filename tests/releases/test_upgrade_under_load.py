@@ -158,10 +158,6 @@ def old_machine(new_machine, old_binary):
     return make
 
 
-def assert_no_panics(*machines):
-    assert [line for machine in machines for line in machine.log.read_text(errors="replace").splitlines() if "panicked" in line] == []
-
-
 def test_one_server_with_six_disks(old_machine, work, binary):
     rack = Rack(old_machine, work, Shape(1, 6, "Can lose 2 disks"))
     server, load = rack.first, Load([rack.first])
@@ -170,7 +166,7 @@ def test_one_server_with_six_disks(old_machine, work, binary):
     rack.lose((0, 0))
     rack.wait_until_ready()
     load.assert_all_is_read(server)
-    assert_no_panics(server)
+    assert server.panics() == []
 
 
 def test_two_servers_and_a_witness(old_machine, work, binary):
@@ -183,4 +179,4 @@ def test_two_servers_and_a_witness(old_machine, work, binary):
         # Server b must now serve what it missed during its own upgrade.
         a.power_off()
         load.assert_all_is_read(b)
-    assert_no_panics(*machines)
+    assert [panic for machine in machines for panic in machine.panics()] == []

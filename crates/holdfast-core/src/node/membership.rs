@@ -182,6 +182,7 @@ impl NodeDispatch<'_> {
         io.membership.chord_timer(io.now, io.effects);
     }
 
+    /// Reacts to what gossip has learned about other members: whether they are up, and whether they abstain.
     fn follow_gossip(&mut self) {
         self.apply_gossip_verdicts();
         hurry_after_abstention(self.step.replica_mut());

@@ -102,7 +102,7 @@ impl Tail {
 }
 
 /// Opens a segment for writing, and removes everything after `end`.
-pub(super) fn cut_off(files: &SegmentFiles, number: SegmentNumber, end: u64) -> io::Result<File> {
+pub(super) fn open_truncated(files: &SegmentFiles, number: SegmentNumber, end: u64) -> io::Result<File> {
     let file = OpenOptions::new().read(true).write(true).open(files.path(number))?;
     // Truncates only a file that is longer than `end`. It may be shorter, because `end` is aligned and the last record
     // may lack its padding.
@@ -115,7 +115,7 @@ pub(super) fn cut_off(files: &SegmentFiles, number: SegmentNumber, end: u64) -> 
 /// Opens an unsealed segment after recovery.
 pub(super) fn reopen(files: &SegmentFiles, identity: SegmentIdentity, end: u64) -> io::Result<OpenSegment> {
     let path = files.path(identity.number);
-    let file = Arc::new(cut_off(files, identity.number, end)?);
+    let file = Arc::new(open_truncated(files, identity.number, end)?);
     files.keep(identity.number, &file);
     debug_assert!(end.is_multiple_of(ALIGNMENT), "records begin aligned");
     Ok(OpenSegment {

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 
 use super::drop::Drops;
 use super::group::{entry, seal};
-use super::open_segment::{Tail, cut_off, reopen};
+use super::open_segment::{Tail, open_truncated, reopen};
 use super::record::{
     SEGMENT_HEADER_BYTES, SegmentIdentity, identity_of_first_record, read_record, read_record_of, segment_identity,
 };
@@ -68,10 +68,11 @@ pub(crate) fn recover(
                 reopen(files, identity, end).map_err(|error| OpenError::from_io(&files.path(number), error))?;
             open = Some(reopened);
         } else if is_whole {
-            // A shortened file may end within a piece whose entry is now removed, so no deletion would free those bytes.
+            // A shortened file may end within a piece whose chunk index entry has been removed, so no deletion would
+            // free those bytes. Without a recorded extent the file is kept, because entries may still point past `end`.
             if extent.is_some()
                 && stock.short.contains(&number)
-                && let Err(error) = cut_off(files, number, end)
+                && let Err(error) = open_truncated(files, number, end)
             {
                 warn!(%error, segment = number.0, "the rest of a lost piece could not be removed");
             }
