@@ -147,7 +147,8 @@ def test_without_the_old_disks_the_advice_gives_up_and_ends_at_a_backup(outage):
         shutil.rmtree(old)
     ending = outage.follow()
     assert "holdfast recover --give-up" in ending.steps, ending
-    assert "holdfast salvage" in ending.advice.action and "from a backup" in ending.advice.action.split("Otherwise")[-1], ending
+    *_, salvage, restore, delete = ending.advice.action.split("Otherwise")
+    assert "holdfast salvage" in salvage and "from a backup" in restore and "delete them" in delete, ending
     listed = outage.machine.holdfast("repair", "--lost", check=False).stdout
     assert all(key in listed for key in DAMAGED), listed
     assert outage.readable() == outage.bodies.keys() - DAMAGED

@@ -228,7 +228,7 @@ def test_each_way_out_of_a_rotten_small_object_clears_the_status(new_machine, wo
     for copy in copies:
         files.copy_tree(disk, copy)
     machine.start([disk])
-    bodies = {key: random.randbytes(5_000) for key in ("reverted", "restored", "deleted")}
+    bodies = {key: random.randbytes(5_000) for key in ("reverted", "restored", "synced", "deleted")}
     for key, body in bodies.items():
         s3.put_object(Bucket="plain", Key=key, Body=body)
     flush(rack)
@@ -241,9 +241,11 @@ def test_each_way_out_of_a_rotten_small_object_clears_the_status(new_machine, wo
     s3 = machine.s3()
     s3.delete_object(Bucket="plain", Key="deleted")
     (work / "backup").mkdir()
-    (work / "backup/restored").write_bytes(bodies["restored"])
-    assert machine.holdfast("sync", "backup", "hf://plain", check=False).returncode == 1, "it must not pass for equal"
-    machine.holdfast("cp", "backup/restored", "hf://plain/restored")
+    (work / "backup/synced").write_bytes(bodies["synced"])
+    machine.holdfast("sync", "backup", "hf://plain")
+    assert read(s3, "plain", "synced") == bodies["synced"], "a lost object must not pass for equal"
+    (work / "restored").write_bytes(bodies["restored"])
+    machine.holdfast("cp", "restored", "hf://plain/restored")
     code, summary, findings = salvage(machine, *copies, "--accept-earlier")
     assert (code, findings) == (0, {"reverted": {"plain/reverted"}}), summary
     assert (read(s3, "plain", "reverted"), read(s3, "plain", "restored")) == (b"earlier", bodies["restored"])
