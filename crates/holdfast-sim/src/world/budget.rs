@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use holdfast_core::layout::{Budget, MemberRole};
 use holdfast_core::types::damage::REFILLING_KEY;
+use holdfast_core::types::quorum::ZoneRule;
 use holdfast_core::types::storage::{Space, Storage};
 
 use super::World;
+use super::reach::RECOVERED_US;
 use crate::machine_set::MachineSet;
+use crate::plan::FaultKind;
 
 impl World {
     /// The members that no layout has removed.
@@ -28,6 +31,7 @@ impl World {
     }
 
     /// The members of each zone that a budget promises. It knows of hints by gossip, which needs some time without faults.
+    /// If all other zones are full, one zone may acknowledge a write alone, before anyone has heard of its hints (rule Z2).
     pub(crate) fn promised_zones(&self, reader: usize, budget: Budget) -> Vec<MachineSet> {
         if budget.zones == 0 {
             return Vec::new();
@@ -41,9 +45,17 @@ impl World {
             by_zone.entry(zone).or_default().push(member);
         }
         let is_promised = present.contains(&reader) && present.iter().all(is_whole);
+        let may_write_alone =
+            self.layout.settings().zones.rule == ZoneRule::Counted && self.layout.has_stand_ins_within_zones();
+        let was_full = |member: &usize| {
+            let of = &self.members[*member];
+            of.disk.store.is_full() || self.plan.has(FaultKind::DiskFull) && self.now_us < of.struck_us + RECOVERED_US
+        };
+        let writes_alone =
+            |zone: &[usize]| may_write_alone && present.iter().filter(|member| !zone.contains(member)).all(was_full);
         by_zone
             .into_values()
-            .filter(|_| is_promised)
+            .filter(|zone| is_promised && !writes_alone(zone))
             .map(MachineSet::from_iter)
             .collect()
     }

@@ -8,7 +8,7 @@ use holdfast_core::layout::LayoutStamp;
 use holdfast_core::types::erasure::{Piece, PieceBody, PieceChecksums, PieceId, PieceRange};
 use holdfast_core::types::garbage::OWED_PREFIX;
 use holdfast_core::types::ids::{ChunkId, NodeId, PartId, Partition};
-use holdfast_core::types::place::{Place, after_prefix, shard_prefix};
+use holdfast_core::types::place::{Place, after_key, after_prefix, shard_prefix};
 use holdfast_core::types::storage::{
     Batch, ChunkHeader, ChunkToken, IndexEntry, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
 };
@@ -18,7 +18,7 @@ use holdfast_core::wire::format::rows::{decode_manifest, decode_part};
 use holdfast_store::MemoryStore;
 
 use super::disk_history::{DiskHistory, PieceOperation};
-use super::findings::{Findings, Item};
+use super::findings::{Findings, Item, damaged_items};
 use super::read_watch::ReadWatch;
 use super::worklists::WorklistLog;
 use crate::observation::{RoundKey, RowChange, VersionRows, VoteChange, version_rows};
@@ -93,6 +93,14 @@ impl RecordingDisk {
         };
         let has_rotten_piece = self.store.pieces().any(|piece| !self.store.has_piece(piece.id()));
         self.reads.note_damage(has_rotten_piece || self.store.has_damaged_table);
+        // An old copy brings back the rows that had rotted when it was taken.
+        for item in damaged_items(&self.store, &Space::ALL) {
+            if let Item::Row(space, row) = item
+                && self.store.damaged_block_in(space, &row, &after_key(&row)).is_none()
+            {
+                self.rotted.push(row);
+            }
+        }
     }
 
     #[must_use]
