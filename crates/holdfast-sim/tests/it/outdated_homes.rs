@@ -8,6 +8,7 @@ use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Record;
+use holdfast_core::types::storage::Space;
 use holdfast_core::wire::message::{Message, WritePurpose};
 use holdfast_core::wire::request::{
     Answer, Get, List, Listed, PageEntry, Put, PutValue, ReadFault, Request, WantedBodies,
@@ -16,9 +17,9 @@ use holdfast_core::wire::round_message::RoundRequest;
 use holdfast_sim::rng::{Rng, Stream};
 
 use crate::members::{BUCKET, edits, with_bucket_and_spares};
-use crate::one_key::{four_nodes, must_put, place, register_bucket, settled_roles, sloppy_value};
+use crate::one_key::{acknowledged, four_nodes, must_put, place, register_bucket, settled_roles, sloppy_value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, must_hold, node_at, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, must_hold, node_at, put, settings};
 use crate::writes::uploads::{complete, create};
 
 const ABSENT: &str = "not found";
@@ -277,6 +278,44 @@ fn a_comparison_whose_repair_has_failed_makes_no_observer() {
         start(cluster, &[a, d, e], &[c]);
         cluster.stop(c);
         all_show(cluster, &[a, d, e], UNAVAILABLE)
+    });
+}
+
+/// One rotten row hid the intact rows of its range, among them the key that A lacked, and A answered 404.
+#[test]
+fn a_comparison_that_has_skipped_a_damaged_range_makes_no_observer() {
+    must_hold(five_nodes(None), |cluster, [a, b, c, d, e]| {
+        [a, d, e].into_iter().for_each(|node| cluster.isolate(node));
+        must_put(cluster, 1, b, sloppy_value("new", 2));
+        acknowledged(cluster.ask_as(2, b, put(settings(2), key("l"))));
+        cluster.isolate(b);
+        assert!(cluster.nodes[c].1.corrupt(Space::Rows, &place("l").row_key()));
+        start(cluster, &[a, d, e], &[c]);
+        cluster.stop(c);
+        all_show(cluster, &[a, d, e], UNAVAILABLE)
+    });
+}
+
+#[test]
+fn a_home_becomes_an_observer_once_the_damage_is_repaired() {
+    let cluster = SmallCluster::configured(5, None, |config| config.compare_every_ms = 10_000);
+    must_hold(with_roles(cluster), |cluster, [a, b, c, d, e]| {
+        must_put(cluster, 1, b, sloppy_value("new", 2));
+        acknowledged(cluster.ask_as(2, b, put(settings(2), key("l"))));
+        [a, d, e].into_iter().for_each(|node| cluster.isolate(node));
+        must_put(cluster, 3, b, sloppy_value("newer", 2));
+        cluster.isolate(b);
+        assert!(cluster.nodes[c].1.corrupt(Space::Rows, &place("l").row_key()));
+        // C repairs its row only after A has caught up with it.
+        cluster.delay(move |from, _, message| {
+            from == c && matches!(message, Message::Compare { .. } | Message::Read { .. })
+        });
+        start(cluster, &[a, d, e], &[c]);
+        assert!(!cluster.nodes[a].0.not_caught_up().contains(&node_at(c)));
+        cluster.end_delays();
+        cluster.pass_ms(80_000);
+        cluster.stop(c);
+        all_show(cluster, &[a, d, e], "newer")
     });
 }
 

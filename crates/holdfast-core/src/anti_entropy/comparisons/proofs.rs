@@ -2,8 +2,9 @@
 //!
 //! | rule | the proof | needs |
 //! |---|---|---|
-//! | Q6 | the member's records equal this node's | all ranges but the member's damaged ones, and every key repaired |
-//! | X1 | this node has seen all of the member's siblings | all ranges, and every key repaired |
+//! | A1 | this node has caught up with the member | all ranges but the member's damaged ones, and every key repaired |
+//! | Q6 | this node has all of the member's records | all ranges, and every key repaired |
+//! | X1 | this node has seen all of the member's siblings | the same |
 //! | S2 | this node has refilled its rows from the member | the missing rows, which the next comparison checks |
 //! | R3 | the member was offered this node's rows | an attempt at all ranges, because the damage fails some repairs |
 //! | B8 | the member does not know a bucket either | all ranges, and equal registries |
@@ -62,6 +63,11 @@ impl Outcome {
     fn has_equal_records(&self) -> bool {
         self.coverage == Coverage::Complete && self.worst_repair.is_some_and(|worst| !worst.is_failure())
     }
+
+    /// A range that the member has refused for its damage may hold intact records that this node lacks.
+    fn has_seen_all_records(&self) -> bool {
+        self.has_equal_records() && self.missing.is_some()
+    }
 }
 
 /// What comparisons have shown since this node or a member was last away. If no node stood in, no hint counts the
@@ -112,12 +118,13 @@ impl AntiEntropyStep<'_> {
 
     /// Makes this node an observer of the member (rule Q6), if the comparison began after the last absence of either.
     fn prove_records_caught_up(&mut self, outcome: &Outcome, served: &[ComparisonReason]) {
+        let catch_up = self.anti_entropy.comparisons.catch_up_mut(outcome.member);
         if served.contains(&ComparisonReason::CatchUp) {
-            let catch_up = self.anti_entropy.comparisons.catch_up_mut(outcome.member);
             (catch_up.has_compared_records, catch_up.has_equal_records) = (true, outcome.has_equal_records());
-            if catch_up.has_equal_records {
-                self.io_mut().membership.observer.records_compared(outcome.member);
-            }
+        }
+        // Lasting damage must not prevent catching up, so a later comparison may be the first to see every range.
+        if catch_up.has_equal_records && outcome.has_seen_all_records() {
+            self.io_mut().membership.observer.records_compared(outcome.member);
         }
     }
 
@@ -130,8 +137,7 @@ impl AntiEntropyStep<'_> {
 
     /// Lets garbage collection free older bodies during a later absence of the member (rule X1).
     fn prove_siblings_seen(&mut self, outcome: &Outcome) {
-        let has_seen_all = outcome.has_equal_records() && outcome.missing.is_some();
-        if let Some(as_of_ms) = outcome.siblings_as_of_ms.filter(|_| has_seen_all) {
+        if let Some(as_of_ms) = outcome.siblings_as_of_ms.filter(|_| outcome.has_seen_all_records()) {
             self.garbage_mut().note_compared(outcome.member, as_of_ms);
         }
     }
