@@ -128,6 +128,9 @@ def by_default(half: Half) -> None:
     assert all(error_of(s3.get_object, Bucket=bucket, Key="rest") == ("KMS.NotFoundException", 400) for s3 in half.clients)
     holdfast("encryption-key", "create", bucket)
     assert error_of(half.s3.get_object, Bucket=bucket, Key="rest") == ("AccessDenied", 403)
+    # Every later repair would report these objects as lost.
+    for key in ("rest", "large"):
+        half.s3.delete_object(Bucket=bucket, Key=key)
 
 
 def on_disks(*texts: bytes) -> set[bytes]:
@@ -184,7 +187,7 @@ with check("a node that starts with a wrong key leaves the load balancer, and ne
     starting = ThreadPoolExecutor().submit(nodes.start, VICTIM)
     wait_until(lambda: "wrong or missing on node-2" in holdfast("cluster", "status", ok=(0, 4)))
     wait_until(lambda: "lacks the master key" in requests.get(f"{harness.REST_ENDPOINTS[VICTIM]}/health/ready").text)
-    assert "wrong or missing on node-2" in refusal("repair")
+    assert "wrong or missing on node-2" in (said := refusal("repair")), said
     assert "lacks the master key" in refusal("server", "--check", "--data", f"{nodes.DATA}/node-{VICTIM}/data")
     assert "not lost" in refusal("secret", "give-up", "master-key", "--yes")
     master.write_bytes(second)
