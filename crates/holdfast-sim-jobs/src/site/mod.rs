@@ -310,14 +310,14 @@ impl Site {
 
     /// How many stale reads that check has attributed to an exception in `docs/use/consistency.md`.
     pub fn excused_reads(&self) -> u64 {
-        use Exemption::{HintsBeyondPartition, NoSoundStandIn, OlderHintServed, ThirdCopyNotMade};
+        use Exemption::{AllHoldersSilent, HintsBeyondPartition, NoSoundStandIn, OlderHintServed, ThirdCopyNotMade};
         let cluster = self.cluster.lock();
         let used = cluster.monitor.coverage.exemptions.iter();
-        let of_reads = used.filter(|(why, _)| {
-            matches!(
-                why,
-                HintsBeyondPartition | NoSoundStandIn | OlderHintServed | ThirdCopyNotMade
-            )
+        let of_reads = used.filter(|(why, _)| match why {
+            HintsBeyondPartition | NoSoundStandIn | OlderHintServed | ThirdCopyNotMade => true,
+            // A majority of the homes has voted for each write, so two can lack it only after one has lost its disk.
+            AllHoldersSilent => cluster.world.members.iter().any(|of| of.is_disk_lost),
+            _ => false,
         });
         of_reads.map(|(_, count)| count).sum()
     }

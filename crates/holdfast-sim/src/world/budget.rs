@@ -10,7 +10,6 @@ use holdfast_core::types::storage::{Space, Storage};
 use super::World;
 use super::reach::RECOVERED_US;
 use crate::machine_set::MachineSet;
-use crate::plan::FaultKind;
 
 impl World {
     /// The members that no layout has removed.
@@ -45,14 +44,13 @@ impl World {
             by_zone.entry(zone).or_default().push(member);
         }
         let is_promised = present.contains(&reader) && present.iter().all(is_whole);
-        let may_write_alone =
-            self.layout.settings().zones.rule == ZoneRule::Counted && self.layout.has_stand_ins_within_zones();
+        let may_write_alone = self.layout.settings().zones.rule == ZoneRule::Counted;
         let was_full = |member: &usize| {
-            let of = &self.members[*member];
-            of.disk.store.is_full() || self.plan.has(FaultKind::DiskFull) && self.now_us < of.struck_us + RECOVERED_US
+            (self.members[*member].full_until_us).is_some_and(|until_us| self.now_us < until_us + RECOVERED_US)
         };
-        let writes_alone =
-            |zone: &[usize]| may_write_alone && present.iter().filter(|member| !zone.contains(member)).all(was_full);
+        let writes_alone = |zone: &[usize]| {
+            may_write_alone && zone.len() > 1 && present.iter().filter(|member| !zone.contains(member)).all(was_full)
+        };
         by_zone
             .into_values()
             .filter(|zone| is_promised && !writes_alone(zone))

@@ -243,6 +243,7 @@ impl World {
             .line(self.now_us, || format!("the disks {full:?} are full"));
         for member in full {
             self.members[member].disk.store.set_full(true);
+            self.members[member].full_until_us = Some(self.now_us + lasts_us);
             self.members[member].struck_us = self.now_us;
             let (kind, links) = (FaultKind::DiskFull, Vec::new());
             let fault = Box::new(ActiveFault { kind, links, member });

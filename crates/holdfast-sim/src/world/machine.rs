@@ -96,6 +96,8 @@ pub struct SimulatedMachine {
     pub piece_stats: PieceStats,
     /// When a fault that was aimed at it last began or ended.
     pub struck_us: u64,
+    /// When the last fault that has filled its disk ends.
+    pub full_until_us: Option<u64>,
     /// Until when it refused reads because it did not trust its disk (rules S1, S2).
     pub abstained_us: u64,
     /// No operation of its disk completes until the process or the faults end.
@@ -152,6 +154,7 @@ impl SimulatedMachine {
             coding_errors: 0,
             piece_stats: PieceStats::default(),
             struck_us: 0,
+            full_until_us: None,
             abstained_us: 0,
             is_disk_hung: false,
             hung_since_us: 0,

@@ -276,10 +276,13 @@ impl World {
     /// Whether a request may wait for pieces or for a round once it has passed the fence. Its reply then gets a later stamp,
     /// which the receiver must adopt first.
     fn may_outlast_layout(&self, member: usize, request: &Message) -> bool {
-        let may_be_strict = |bucket| self.live_bucket(member, bucket).is_none_or(|settings| settings.strict);
+        // Reads wait for rounds in a strict bucket (rule C5), and during an import (rule M4).
+        let awaits_rounds = |bucket| {
+            (self.live_bucket(member, bucket)).is_none_or(|settings| settings.strict || settings.is_importing())
+        };
         match request {
-            Message::Read { place, to_merge, .. } => !to_merge && may_be_strict(place.bucket),
-            Message::List { walk, .. } => may_be_strict(walk.bucket),
+            Message::Read { place, to_merge, .. } => !to_merge && awaits_rounds(place.bucket),
+            Message::List { walk, .. } => awaits_rounds(walk.bucket),
             Message::GcRequest { ask, .. } => matches!(ask, GcRequest::Remove(_)),
             Message::Layout { ask, .. } => !matches!(**ask, LayoutRequest::Merge(_)),
             _ => matches!(request, Message::WriteChunk { .. } | Message::Piece { .. }),
