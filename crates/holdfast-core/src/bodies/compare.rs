@@ -179,11 +179,11 @@ pub(crate) fn shared_chunks(
 
 /// Returns a test of whether this node and `peer` may have chunks of a partition in common. The headers of other
 /// partitions need not be read, and in a large cluster those are nearly all. Partitions that are being converted are
-/// left to the handover, which obeys the throttle (rule E9). But they are compared if either disk is refilling, because
-/// it may have been lost after the handover had passed.
+/// left to the handover, which obeys the throttle (rule E9). But they are compared while any member refills. Its disk
+/// may have been lost after the handover had passed, and may have stood in for either of the two (rule E8).
 pub(crate) fn may_share_chunks<'a>(step: &ReplicaStep<'a>, peer: NodeId) -> impl Fn(&Partition) -> bool + use<'a> {
     let (layout, me, n_max) = (step.layout(), step.me(), step.buckets().n_max());
-    let is_refill = is_refilling(step, me) || is_refilling(step, peer);
+    let is_refill = layout.members().iter().any(|member| is_refilling(step, member.id));
     move |partition| {
         let share_copies = Placement::of_partition(layout, *partition, n_max.into()).is_compared_between([me, peer]);
         (share_copies || stripe_peers(layout, *partition, me).any(|other| other == peer))

@@ -372,6 +372,30 @@ fn the_refill_of_a_stand_in_waits_until_the_homes_have_compared() {
     });
 }
 
+/// The homes left the step's partitions to their handovers, which had ended before the chunk was written.
+#[test]
+fn the_refill_of_a_stand_in_waits_for_the_partitions_of_a_conversion_step() {
+    must_hold(comparing_with::<2, 2, 4>(), |cluster, [a, b, c, stand_in]| {
+        convert(cluster, a, 0, 0);
+        // No further layout is chosen, so the step does not end.
+        cluster.delay(
+            |_, _, message| matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Prepare(..))),
+        );
+        cluster.pass_ms(10_000);
+        assert!(cluster.nodes[a].0.layout().is_converting_in(PARTITION));
+        cluster.isolate(b);
+        cluster.isolate(c);
+        write(cluster, a);
+        stop_deliveries(cluster);
+        for (one, other) in [(a, b), (a, c), (b, c), (stand_in, b), (stand_in, c)] {
+            cluster.join(one, other);
+        }
+        // The homes catch up with each other before the disk is lost.
+        cluster.pass_ms(5_000);
+        counts_until_delivery(cluster, stand_in)
+    });
+}
+
 #[test]
 fn a_refill_waits_for_a_hint_that_is_owed_to_another_home() {
     must_hold(comparing_with::<0, 0, 4>(), |cluster, [a, b, c, stand_in]| {
