@@ -108,7 +108,12 @@ class Follower:
     def run_command(self, advice, step, words):
         """Returns the outcome, or None if the command was refused because the cluster has moved on."""
         for _ in range(ATTEMPTS_MAX + 1):
+            earlier_count = len(self.run.shell.outcomes)
             done = self.run.shell.run(words)
+            # An interrupted recovery may have begun after printing its risks, and its repetition then changes nothing.
+            for interrupted in self.run.shell.outcomes[earlier_count:-1]:
+                if interrupted.last.get("proposal"):
+                    self.run.hear(step.kind, interrupted)
             if done.code is None:
                 self.endless.append(str(done))
                 if len(self.endless) == ATTEMPTS_MAX:
