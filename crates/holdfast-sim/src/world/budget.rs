@@ -44,7 +44,8 @@ impl World {
             by_zone.entry(zone).or_default().push(member);
         }
         let is_promised = present.contains(&reader) && present.iter().all(is_whole);
-        let may_write_alone = self.layout.settings().zones.rule == ZoneRule::Counted;
+        let may_write_alone =
+            self.layout.settings().zones.rule == ZoneRule::Counted && self.layout.has_stand_ins_within_zones();
         let was_full = |member: &usize| {
             (self.members[*member].full_until_us).is_some_and(|until_us| self.now_us < until_us + RECOVERED_US)
         };

@@ -221,6 +221,7 @@ impl World {
             (of.chunk_errors, of.coding_errors, of.struck_us) = (0, 0, self.now_us);
             of.refuses_writes = false;
             of.disk.store.set_full(false);
+            of.full_until_us = of.full_until_us.map(|until_us| until_us.min(self.now_us));
             of.disk.store.set_nearly_full(false);
             of.disk.index_errors.set(None);
             of.clock.jump(self.now_us, offset_ms);

@@ -96,7 +96,7 @@ pub struct SimulatedMachine {
     pub piece_stats: PieceStats,
     /// When a fault that was aimed at it last began or ended.
     pub struck_us: u64,
-    /// When the last fault that has filled its disk ends.
+    /// The end of the latest `DiskFull` fault on its disk, which may lie in the future.
     pub full_until_us: Option<u64>,
     /// Until when it refused reads because it did not trust its disk (rules S1, S2).
     pub abstained_us: u64,
