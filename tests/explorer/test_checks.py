@@ -171,7 +171,7 @@ def follow(monkeypatch, command_at, answer):
         return None, {"diagnosis": command and {"kind": "node_down", "action": "", "next": {"ways": [{"steps": [step]}]}, "others": []}}
 
     world = SimpleNamespace(ended=list, present=list, status=status, own_hands={})
-    shell = SimpleNamespace(run=lambda words: commands.append(words) or answer)
+    shell = SimpleNamespace(outcomes=[], run=lambda words: commands.append(words) or answer)
     return follower.Follower(SimpleNamespace(world=world, shell=shell, log=print, hear=print, counts=Counter())).follow()
 
 
