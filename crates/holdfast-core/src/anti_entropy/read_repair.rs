@@ -366,7 +366,12 @@ impl ReadRepairOp {
     /// were lost in that case.
     fn replace_damaged(&mut self, step: &mut AntiEntropyStep<'_>, copy: &RecordCopy) -> bool {
         let is_known = !self.answered.is_empty() && self.has_read_all_homes(step);
-        if !is_known || step.replica_mut().write_over_damage(&self.place, copy).is_err() {
+        // What is intact on a former home may be a write's last copy, which its handover will offer (rule U2).
+        let (partition, copies) = (self.place.partition, self.place.copies(self.n));
+        let is_home = step.layout().is_home(step.me(), partition, copies);
+        let adds_nothing = |own: &RecordCopy| !copy.record.clone().merge(&own.record);
+        let is_expendable = is_home || self.damaged.is_empty() && self.own_remains.as_ref().is_none_or(adds_nothing);
+        if !is_known || !is_expendable || step.replica_mut().write_over_damage(&self.place, copy).is_err() {
             return false;
         }
         // An acknowledged write is on two homes. If only bodies are damaged here, this home still knows its record. Nor
@@ -439,10 +444,15 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         self.deadline_us = step.now().after_ms(REPLY_WAIT_MS);
         let me = step.me();
-        let homes: Vec<NodeId> = step
-            .layout()
-            .homes(self.place.partition, self.place.copies(self.n))
-            .collect();
+        let mut homes = Vec::from_iter(step.layout().homes(self.place.partition, self.place.copies(self.n)));
+        // A former home normally drops its damaged copy in the handover, which pauses while the layout is joint. The
+        // change may in turn need the budget that this damage takes, so the copy is repaired instead (rule R5).
+        if step.layout().is_joint()
+            && !homes.contains(&me)
+            && step.rows().read_whole(&self.place) == Err(ReadError::Corrupt)
+        {
+            homes.push(me);
+        }
         for home in homes {
             if home == me {
                 match step.rows().read_whole(&self.place).map(Option::unwrap_or_default) {

@@ -210,7 +210,10 @@ impl ReplicaStep<'_> {
             return self.rows_mut().repair_bodies(place, &own, copy);
         }
         let mut batch = self.rows_mut().clear_damaged(place, &copy.record)?;
-        self.acceptor_mut().note_healed(place, &copy.record, &mut batch);
+        // A former home votes no more, so it could not restore an acceptor state that it had discarded.
+        if self.buckets().is_home(place.partition, place.bucket) != Some(false) {
+            self.acceptor_mut().note_healed(place, &copy.record, &mut batch);
+        }
         self.rows_mut().replace_damaged(place, copy, batch)
     }
 

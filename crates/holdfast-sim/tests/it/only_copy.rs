@@ -22,7 +22,10 @@ use crate::members::{
     BUCKET, MINUTE_MS, cluster, edits, exists, members, object, replace, with_bucket_and_spares, write,
 };
 use crate::planted::{holds_only_without, must_be_caught};
-use crate::small_cluster::{BEGINNING_MS, PARTITION_BITS, SmallCluster, chunked_value, collect_soon, key, node_at};
+use crate::small_cluster::{
+    BEGINNING_MS, COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, chunked_value, collect_soon, key,
+    node_at,
+};
 use crate::versions::requests::removal;
 use crate::witness::happens;
 
@@ -350,6 +353,37 @@ fn a_drain_behind_damaged_blocks_reports_its_stall_and_can_be_cancelled() {
     assert!(!happens(&mut cluster, MINUTE_MS, |cluster| !is_stalled(cluster, 0)));
     change(&mut cluster, &[LayoutEdit::Cancel]);
     assert!(members(&cluster, 0) == [0, 1, 2] && !is_stalled(&cluster, 0));
+}
+
+/// A second change began before the handover of the first had ended. A former home then neither dropped nor repaired its
+/// rotten record, and spent the budget that a new home with a damaged table needed for that change.
+#[test]
+fn a_former_home_repairs_a_rotten_record_while_a_joint_layout_pauses_its_handover() {
+    let mut cluster = filled(4, 2, None);
+    settle_without_handover(&mut cluster, &[Add(node_at(4))]);
+    cluster.loses = |_, _, message| {
+        matches!(message, Message::Layout { ask, .. }
+            if matches!(**ask, LayoutRequest::Lacks(..) | LayoutRequest::Digests(..)))
+    };
+    change(&mut cluster, &[Add(node_at(5))]);
+    let layout = cluster.nodes[0].0.layout().clone();
+    let is_left_over = |at, place: &Place| is_object(place) && !layout.is_home(node_at(at), place.partition, 3);
+    let has_left_over = |at: &usize| !rows(&cluster, *at, Space::Rows, |place| is_left_over(*at, place)).is_empty();
+    let former = (0..4).find(has_left_over).expect("a former home");
+    rot(&mut cluster, former, Space::Rows, |place| is_left_over(former, place));
+    let is_damaged = |cluster: &SmallCluster| cluster.nodes[former].0.disk_health().damage.is_damaged;
+    assert!(happens(&mut cluster, 2 * SCRUB_EVERY_MS, is_damaged));
+    // The next comparison of the rotation ends the mark on the range.
+    assert!(happens(&mut cluster, 2 * COMPARE_EVERY_MS, |cluster| !is_damaged(
+        cluster
+    )));
+    assert!(cluster.nodes[0].0.layout().is_joint());
+    hand_over(&mut cluster);
+    assert!(are_readable(&mut cluster, 0, &NAMES));
+    assert_eq!(
+        rows(&cluster, former, Space::Rows, |place| is_left_over(former, place)).len(),
+        0
+    );
 }
 
 /// No home could promise without the body, so a strict bucket could neither overwrite nor delete the object.
