@@ -106,6 +106,16 @@ pub(super) enum MakeCause<'a> {
     Damaged,
 }
 
+impl<'a> MakeCause<'a> {
+    /// The pieces that the asker holds.
+    const fn held(self) -> &'a [StoredPiece] {
+        match self {
+            Self::Named(held) => held,
+            Self::Damaged => &[],
+        }
+    }
+}
+
 /// Answers a request to make a piece, either at once or after the piece has been made.
 pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), wanted: WantedPiece, cause: MakeCause<'_>) {
     let (id, is_named) = (wanted.id, matches!(cause, MakeCause::Named(_)));
@@ -120,7 +130,7 @@ pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), want
     let must_verify = asker.0 != step.me() && is_verifying_home(step, &wanted);
     let outcome = if is_named && !is_own(step, &wanted) {
         MakeOutcome::Refused(Refusal::NotHome)
-    } else if step.chunks_mut().pieces_mut().making.join(id, asker) {
+    } else if step.chunks_mut().pieces_mut().making.join(id, asker, cause.held()) {
         MakeOutcome::Pending
     } else if let Some(digest) = own_digest.filter(|_| !must_verify) {
         // A client may have written the piece while an earlier attempt to make it was failing.
@@ -171,10 +181,7 @@ fn held_pieces(step: &ReplicaStep<'_>, id: PieceId, asker: NodeId, cause: MakeCa
         .iter()
         .flat_map(|own| &own.pieces)
         .map(|stored| (step.me(), *stored));
-    let theirs = match cause {
-        MakeCause::Named(held) if asker != step.me() => held,
-        _ => &[],
-    };
+    let theirs = if asker == step.me() { &[] } else { cause.held() };
     own.chain(theirs.iter().map(|stored| (asker, *stored))).collect()
 }
 
@@ -245,10 +252,13 @@ fn incoming_bytes(step: &ReplicaStep<'_>, wanted: &WantedPiece, sources: &[Sourc
     sources.iter().map(cost).min().unwrap_or(wanted.chunk_length)
 }
 
-/// Whether a chunk has changed on this disk while its piece was being made (rule E7). A client may repeat a failed
-/// write after the homes have answered the last survey. The asker then asks again, and finds the new piece.
-fn is_survey_outdated(step: &ReplicaStep<'_>, id: PieceId) -> bool {
-    step.chunks().is_changing(id.chunk) || step.chunks().pieces().making.has_changed(id)
+/// Whether a chunk has changed on this disk or an asker's while its piece was being made (rule E7). A write may reach
+/// members after they have answered the last survey. The askers then ask again, and the next survey finds its pieces.
+fn is_survey_outdated(step: &ReplicaStep<'_>, id: PieceId, gather: &GatherInParts) -> bool {
+    let making = &step.chunks().pieces().making;
+    step.chunks().is_changing(id.chunk)
+        || making.has_changed(id)
+        || making.named_later(id).any(|(node, piece)| !gather.knows(node, piece))
 }
 
 enum Stage {
@@ -330,7 +340,7 @@ impl MakePieceOp {
             }
             (&Stage::Gathering(deadline_us), Some(gather)) => match gather.handle(step, event) {
                 Some(Ok(gathered)) => self.take(step, gathered),
-                Some(Err(GatherFault::Short)) if is_survey_outdated(step, self.wanted.id) => {
+                Some(Err(GatherFault::Short)) if is_survey_outdated(step, self.wanted.id, gather) => {
                     self.finish(step, MakeOutcome::Refused(Refusal::Overloaded))
                 }
                 Some(Err(GatherFault::Short)) => {

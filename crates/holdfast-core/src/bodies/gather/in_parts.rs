@@ -12,6 +12,7 @@ use crate::bodies::gather::{Gather, GatherFault, Gathered, Outcome, Source, Want
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::erasure::Piece;
+use crate::types::ids::NodeId;
 use crate::wire::message::OpId;
 use crate::wire::operation::OperationEvent;
 
@@ -63,6 +64,12 @@ impl GatherInParts {
     /// Whether some member has said that it holds a piece of the chunk.
     pub(in crate::bodies) fn knows_a_holder(&self) -> bool {
         self.present.sources.iter().any(|source| source.digest.is_some())
+    }
+
+    /// Whether this piece of a member was taken into account, even if it could not be used.
+    pub(in crate::bodies) fn knows(&self, node: NodeId, piece: Piece) -> bool {
+        let is_it = |source: &Source| (source.node, source.piece) == (node, piece);
+        self.present.sources.iter().any(is_it) || self.present.unusable.contains(&(node, piece))
     }
 
     /// Like [`Gather::handle`].

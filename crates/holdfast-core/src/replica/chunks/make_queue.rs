@@ -79,6 +79,8 @@ struct LaneState {
 struct PendingPiece {
     /// The operations of members that have asked for the piece.
     askers: BTreeSet<(NodeId, OpId)>,
+    /// The pieces of its chunk that later askers hold, which they may have received after they answered a survey.
+    named_later: BTreeSet<(NodeId, Piece)>,
     /// Its chunk has changed on this disk since the piece was asked for.
     has_changed: bool,
     /// Its chunk has been collected as garbage since the piece was asked for.
@@ -96,9 +98,19 @@ impl MakeQueue {
         self.pending.contains_key(&id)
     }
 
-    /// Adds a requester to a pending request for the same piece. Returns false if there is none.
-    pub(crate) fn join(&mut self, id: PieceId, asker: (NodeId, OpId)) -> bool {
-        (self.pending.get_mut(&id).map(|piece| piece.askers.insert(asker))).is_some()
+    /// Adds a requester, which has the pieces `held`, to a pending request for the same piece. Returns false if there
+    /// is none.
+    pub(crate) fn join(&mut self, id: PieceId, asker: (NodeId, OpId), held: &[StoredPiece]) -> bool {
+        let Some(pending) = self.pending.get_mut(&id) else {
+            return false;
+        };
+        pending.askers.insert(asker);
+        (pending.named_later).extend(held.iter().map(|stored| (asker.0, stored.piece)));
+        true
+    }
+
+    pub(crate) fn named_later(&self, id: PieceId) -> impl Iterator<Item = (NodeId, Piece)> {
+        (self.pending.get(&id).into_iter()).flat_map(|piece| piece.named_later.iter().copied())
     }
 
     fn pieces_of(&mut self, partition: Partition, chunk: ChunkId) -> impl Iterator<Item = &mut PendingPiece> {

@@ -6,12 +6,12 @@ use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::garbage::GcRequest;
 use holdfast_core::wire::layout_message::LayoutReply;
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::piece_message::{PieceReply, PieceRequest};
+use holdfast_core::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest};
 use holdfast_core::wire::request::{Answer, ReadFault, Request};
 
 use super::one_chunk::{
     blind_read, body, coded, commit, convert, copied, edit, erase, fragment, happens, holdings, is_at_rest,
-    is_in_place, is_make, is_read, is_write, piece_request, pieces, wait_for, write,
+    is_in_place, is_make, is_read, is_write, piece_request, pieces, wait_for, write, write_copies,
 };
 use super::reads::forge;
 use crate::small_cluster::{SmallCluster, key, must_hold, node_at};
@@ -168,6 +168,34 @@ fn a_chunk_that_is_written_again_during_the_last_survey_is_not_short() {
     wait_for(&mut cluster, |cluster| is_at_rest(cluster.nodes[b].0.layout()));
     assert!(!cluster.events.contains(&ClusterEvent::ChunkShort { of: key("k") }));
     assert!(is_in_place(&cluster, b));
+}
+
+/// A write fell back to copies while a home awaited the last answer to its survey. The holders of the copies then asked
+/// that home for its fragment, heard that the chunk was short, and never asked again.
+#[test]
+fn a_survey_that_has_missed_the_copies_of_later_askers_is_repeated() {
+    let (mut cluster, [_, b, c, d, e]) = coded::<3, 1, 5>(None);
+    write(&mut cluster, e);
+    [b, c, d].into_iter().for_each(|home| erase(&mut cluster, home));
+    cluster.delay(move |from, to, message| {
+        let Message::PieceReply { reply, .. } = message else {
+            return false;
+        };
+        // The first pass does not count, because the home's reads have failed before it.
+        (from, to) == (e, d) && matches!(**reply, PieceReply::Survey { pass: 3, .. })
+    });
+    // Only a start brings the fingerprints up to date.
+    cluster.restart(d);
+    wait_for(&mut cluster, |cluster| !cluster.delayed.is_empty());
+    write_copies(&mut cluster, e);
+    cluster.pass_ms(2_000);
+    cluster.delay(|_, _, message| {
+        matches!(message, Message::PieceReply { reply, .. } if matches!(**reply, PieceReply::Made(_, MakeOutcome::Short)))
+    });
+    cluster.deliver_delayed();
+    assert!(cluster.delayed.is_empty(), "the chunk was called short");
+    commit(&mut cluster, e);
+    assert!(happens(&mut cluster, 10_000, |cluster| is_in_place(cluster, e)));
 }
 
 /// A home rightly called the chunk of a failed write short. The client repeated the write and stored its object before
