@@ -7,10 +7,11 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::layout_message::LayoutReply;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Put, PutValue};
+use holdfast_store::memory::StoreEvent;
 
 use super::one_chunk::{
-    PARTITION, coded, commit, comparing, convert, destroy, erase, fragment, happens, holdings, is_in_place, is_make,
-    is_read, pieces, wait_for, write,
+    PARTITION, coded, commit, comparing, convert, copied, destroy, erase, fragment, happens, holdings, is_in_place,
+    is_make, is_read, pieces, wait_for, write,
 };
 use crate::members::{MINUTE_MS, edits};
 use crate::one_key::{must_put, sloppy_value, stored};
@@ -174,6 +175,21 @@ fn a_deleted_body_is_collected_with_all_its_strays() {
             holdings(cluster).concat().is_empty() && !told(cluster, b, a).holds_strays
         })
     });
+}
+
+/// A member compared its chunks while its slow disk was still removing one, and the others fetched that chunk again.
+#[test]
+fn a_comparison_offers_no_chunk_that_is_being_collected() {
+    let (mut cluster, [a, b, c]) = copied::<3>(None);
+    write(&mut cluster, a);
+    commit(&mut cluster, a);
+    cluster.stall_chunks(a, |event| matches!(event, StoreEvent::ChunksRemoved(..)));
+    must_put(&mut cluster, 2, a, deletion_of("k"));
+    let is_collected = |cluster: &SmallCluster| [b, c].iter().all(|at| pieces(cluster, *at).is_empty());
+    assert!(happens(&mut cluster, 10 * MINUTE_MS, is_collected));
+    assert_eq!(pieces(&cluster, a), [Piece::Copy]);
+    cluster.repair(a);
+    assert!(!happens(&mut cluster, 10_000, |cluster| !is_collected(cluster)));
 }
 
 #[test]

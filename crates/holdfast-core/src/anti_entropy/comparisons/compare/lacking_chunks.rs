@@ -11,7 +11,7 @@ use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::random::SeededRandom;
-use crate::types::storage::ReadError;
+use crate::types::storage::{ChunkHeader, ReadError};
 use crate::wire::load::Load;
 use crate::wire::operation::{OperationEvent, Progress};
 
@@ -41,6 +41,9 @@ impl CompareOp {
         page.retain(|chunk| {
             Placement::of_header(step.buckets(), &chunk.header).is_some_and(|of| of.is_home(self.peer))
         });
+        // A peer whose disk has collected a chunk sooner would fetch it again, and keep it until the sweep (rule D10).
+        let is_being_removed = |header: &ChunkHeader, piece| step.chunks().is_being_removed(header.piece_id(piece));
+        page.retain(|chunk| !(chunk.pieces.iter()).all(|stored| is_being_removed(&chunk.header, stored.piece)));
         // The member that names a chunk first serves its bytes. Each begins elsewhere, so that they share the load.
         let first = SeededRandom::new(step.me().0).below(page.len().max(1) as u32);
         page.rotate_left(first as usize);
