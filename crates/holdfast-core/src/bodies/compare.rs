@@ -183,7 +183,7 @@ pub(crate) fn shared_chunks(
 /// may have been lost after the handover had passed, and may have stood in for either of the two (rule E8).
 pub(crate) fn may_share_chunks<'a>(step: &ReplicaStep<'a>, peer: NodeId) -> impl Fn(&Partition) -> bool + use<'a> {
     let (layout, me, n_max) = (step.layout(), step.me(), step.buckets().n_max());
-    let is_refill = layout.members().iter().any(|member| is_refilling(step, member.id));
+    let is_refill = layout.has_conversion_step() && layout.members().iter().any(|member| is_refilling(step, member.id));
     move |partition| {
         let share_copies = Placement::of_partition(layout, *partition, n_max.into()).is_compared_between([me, peer]);
         (share_copies || stripe_peers(layout, *partition, me).any(|other| other == peer))

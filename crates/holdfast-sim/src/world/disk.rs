@@ -91,10 +91,11 @@ impl RecordingDisk {
             worklists: std::mem::take(&mut self.worklists),
             ..Self::default()
         };
-        let has_rotten_piece = self.store.pieces().any(|piece| !self.store.has_piece(piece.id()));
+        let damaged = Vec::from_iter(damaged_items(&self.store, &Space::ALL));
+        let has_rotten_piece = damaged.iter().any(|item| matches!(item, Item::Piece(_)));
         self.reads.note_damage(has_rotten_piece || self.store.has_damaged_table);
         // An old copy brings back the rows that had rotted when it was taken.
-        for item in damaged_items(&self.store, &Space::ALL) {
+        for item in damaged {
             if let Item::Row(space, row) = item
                 && self.store.damaged_block_in(space, &row, &after_key(&row)).is_none()
             {

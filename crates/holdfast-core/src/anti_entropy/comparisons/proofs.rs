@@ -64,7 +64,8 @@ impl Outcome {
         self.coverage == Coverage::Complete && self.worst_repair.is_some_and(|worst| !worst.is_failure())
     }
 
-    /// A range that the member has refused for its damage may hold intact records that this node lacks.
+    /// A range that the member has refused for its damage may hold intact records that this node lacks. Such a refusal
+    /// leaves the coverage complete, and shows only in that `missing` is unknown.
     fn has_seen_all_records(&self) -> bool {
         self.has_equal_records() && self.missing.is_some()
     }
@@ -116,7 +117,8 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// Makes this node an observer of the member (rule Q6), if the comparison began after the last absence of either.
+    /// Notes that this node has caught up with the member's records (rule A1), if the comparison began after the last
+    /// absence of either. From then on, a comparison that sees all records makes it an observer (rule Q6).
     fn prove_records_caught_up(&mut self, outcome: &Outcome, served: &[ComparisonReason]) {
         let catch_up = self.anti_entropy.comparisons.catch_up_mut(outcome.member);
         if served.contains(&ComparisonReason::CatchUp) {
