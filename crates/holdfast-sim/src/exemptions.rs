@@ -14,7 +14,8 @@ pub enum Exemption {
     /// `Converged`: no client was told of an upload, and the only home with its row lost its disk. Another member keeps
     /// the row until its deadline (rule D10).
     UnopenedUploadLeft,
-    /// `ReadsCurrent`, exception 1 of the manual: the writer was cut off from all members that the reader hears.
+    /// `ReadsCurrent`, exception 1 of the manual: the writer was cut off from all members that the reader hears,
+    /// except those whose link to the reader was restored during the read.
     HintsBeyondPartition,
     /// `ReadsCurrent`, exception 1: a stand-in still holds a value that the absent homes have replaced.
     OlderHintServed,

@@ -47,6 +47,8 @@ pub(crate) struct OpenRequest {
     pub(crate) begun_us: u64,
     /// [`World::contacts`] when it began.
     contacts: Vec<Vec<Contact>>,
+    /// The links that were cut when it began, by sender and receiver.
+    cut_links: Vec<(usize, usize)>,
     /// The running members that did not know the bucket when it began.
     unaware: Vec<usize>,
 }
@@ -130,7 +132,10 @@ impl World {
             settings.r = get.r.unwrap_or(settings.r);
         }
         if settings.sloppy && !settings.strict && settings.id != SYSTEM_BUCKET {
+            let count = self.members.len();
+            let links = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
             let open = OpenRequest {
+                cut_links: links.filter(|(from, to)| self.network.is_cut(*from, *to)).collect(),
                 request: request.clone(),
                 settings,
                 begun_us: self.now_us,
@@ -537,9 +542,16 @@ impl World {
                 .excuse_for_no_hint(read)
                 .or(is_lost.then_some(Exemption::ThirdCopyLost))
         } else {
-            let was_cut_off = heard
-                .iter()
-                .all(|peer| holders.contains(peer) || !write.reached.contains(peer));
+            // A peer testifies only to its own hints. If its link has just been restored, it has not gossiped the others yet.
+            let has_returned = |peer: &usize| {
+                let before = read.contacts[reader][*peer];
+                read.cut_links.contains(&(reader, *peer))
+                    && before.cut_us.max(before.heard_us) < write.begun_us
+                    && !self.network.is_cut(reader, *peer)
+                    && self.now_us < self.contacts[reader][*peer].cut_us + GOSSIPED_WITHIN_US
+            };
+            let was_cut_off = (heard.iter())
+                .all(|peer| holders.contains(peer) || !write.reached.contains(peer) || has_returned(peer));
             was_cut_off.then_some(Exemption::HintsBeyondPartition)
         }
     }
