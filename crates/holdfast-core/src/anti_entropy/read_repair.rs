@@ -366,7 +366,7 @@ impl ReadRepairOp {
     /// were lost in that case.
     fn replace_damaged(&mut self, step: &mut AntiEntropyStep<'_>, copy: &RecordCopy) -> bool {
         let is_known = !self.answered.is_empty() && self.has_read_all_homes(step);
-        // What is intact on a former home may be a write's last copy, which its handover will offer (rule U2).
+        // A former home must not overwrite a body or write that the homes lack, but hand it over later (rule U2).
         let (partition, copies) = (self.place.partition, self.place.copies(self.n));
         let is_home = step.layout().is_home(step.me(), partition, copies);
         let adds_nothing = |own: &RecordCopy| !copy.record.clone().merge(&own.record);

@@ -210,7 +210,7 @@ impl ReplicaStep<'_> {
             return self.rows_mut().repair_bodies(place, &own, copy);
         }
         let mut batch = self.rows_mut().clear_damaged(place, &copy.record)?;
-        // A former home votes no more, so it could not restore an acceptor state that it had discarded.
+        // This may discard the key's Paxos state. A former home takes part in no rounds, so it could not rebuild it.
         if self.buckets().is_home(place.partition, place.bucket) != Some(false) {
             self.acceptor_mut().note_healed(place, &copy.record, &mut batch);
         }

@@ -373,7 +373,7 @@ fn a_former_home_repairs_a_rotten_record_while_a_joint_layout_pauses_its_handove
     rot(&mut cluster, former, Space::Rows, |place| is_left_over(former, place));
     let is_damaged = |cluster: &SmallCluster| cluster.nodes[former].0.disk_health().damage.is_damaged;
     assert!(happens(&mut cluster, 2 * SCRUB_EVERY_MS, is_damaged));
-    // The next comparison of the rotation ends the mark on the range.
+    // The repaired key range counts as damaged until the next routine comparison has read it again.
     assert!(happens(&mut cluster, 2 * COMPARE_EVERY_MS, |cluster| !is_damaged(
         cluster
     )));

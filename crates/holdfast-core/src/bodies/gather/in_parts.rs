@@ -66,7 +66,7 @@ impl GatherInParts {
         self.present.sources.iter().any(|source| source.digest.is_some())
     }
 
-    /// Whether this piece of a member was taken into account, even if it could not be used.
+    /// Whether a member's piece is among the sources of this read, or was excluded from them as unusable.
     pub(in crate::bodies) fn knows(&self, node: NodeId, piece: Piece) -> bool {
         let is_it = |source: &Source| (source.node, source.piece) == (node, piece);
         self.present.sources.iter().any(is_it) || self.present.unusable.contains(&(node, piece))

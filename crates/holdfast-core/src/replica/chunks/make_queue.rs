@@ -79,7 +79,7 @@ struct LaneState {
 struct PendingPiece {
     /// The operations of members that have asked for the piece.
     askers: BTreeSet<(NodeId, OpId)>,
-    /// The pieces of its chunk that later askers hold, which they may have received after they answered a survey.
+    /// The pieces that requesters reported when they joined this request. They may be newer than the last survey.
     named_later: BTreeSet<(NodeId, Piece)>,
     /// Its chunk has changed on this disk since the piece was asked for.
     has_changed: bool,

@@ -47,7 +47,7 @@ pub(crate) struct OpenRequest {
     pub(crate) begun_us: u64,
     /// [`World::contacts`] when it began.
     contacts: Vec<Vec<Contact>>,
-    /// The links that were cut when it began, by sender and receiver.
+    /// The links that were cut when the request began, by sender and receiver.
     cut_links: Vec<(usize, usize)>,
     /// The running members that did not know the bucket when it began.
     unaware: Vec<usize>,
@@ -542,7 +542,7 @@ impl World {
                 .excuse_for_no_hint(read)
                 .or(is_lost.then_some(Exemption::ThirdCopyLost))
         } else {
-            // A peer testifies only to its own hints. If its link has just been restored, it has not gossiped the others yet.
+            // A peer reports only its own hints. Just after a split, its gossip about other holders has not arrived.
             let has_returned = |peer: &usize| {
                 let before = read.contacts[reader][*peer];
                 read.cut_links.contains(&(reader, *peer))

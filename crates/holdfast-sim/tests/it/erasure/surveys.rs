@@ -181,7 +181,7 @@ fn a_survey_that_has_missed_the_copies_of_later_askers_is_repeated() {
         let Message::PieceReply { reply, .. } = message else {
             return false;
         };
-        // The first pass does not count, because the home's reads have failed before it.
+        // Failed reads void the survey's first pass, so the third is the last of the two that it needs.
         (from, to) == (e, d) && matches!(**reply, PieceReply::Survey { pass: 3, .. })
     });
     // Only a start brings the fingerprints up to date.

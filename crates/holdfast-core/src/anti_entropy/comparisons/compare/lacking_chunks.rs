@@ -41,7 +41,7 @@ impl CompareOp {
         page.retain(|chunk| {
             Placement::of_header(step.buckets(), &chunk.header).is_some_and(|of| of.is_home(self.peer))
         });
-        // A peer whose disk has collected a chunk sooner would fetch it again, and keep it until the sweep (rule D10).
+        // Skip chunks that this disk is deleting, or a peer that has deleted them would fetch them again (rule D10).
         let is_being_removed = |header: &ChunkHeader, piece| step.chunks().is_being_removed(header.piece_id(piece));
         page.retain(|chunk| !(chunk.pieces.iter()).all(|stored| is_being_removed(&chunk.header, stored.piece)));
         // The member that names a chunk first serves its bytes. Each begins elsewhere, so that they share the load.
