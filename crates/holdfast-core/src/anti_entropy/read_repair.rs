@@ -369,16 +369,16 @@ impl ReadRepairOp {
         // A former home must not overwrite a body or write that the homes lack, but hand it over later (rule U2).
         let (partition, copies) = (self.place.partition, self.place.copies(self.n));
         let is_home = step.layout().is_home(step.me(), partition, copies);
-        let adds_nothing = |own: &RecordCopy| !copy.record.clone().merge(&own.record);
-        let is_expendable = is_home || self.damaged.is_empty() && self.own_remains.as_ref().is_none_or(adds_nothing);
+        let adds_nothing = |record: &Record| !copy.record.clone().merge(record);
+        let is_expendable =
+            is_home || self.damaged.is_empty() && self.own_remains.iter().all(|own| adds_nothing(&own.record));
         if !is_known || !is_expendable || step.replica_mut().write_over_damage(&self.place, copy).is_err() {
             return false;
         }
         // An acknowledged write is on two homes. If only bodies are damaged here, this home still knows its record. Nor
         // can another home have lost a write if the intact copies cover its record.
-        let is_covered = |node: &NodeId| {
-            (self.remains.iter()).any(|(home, record)| home == node && !copy.record.clone().merge(record))
-        };
+        let is_covered =
+            |node: &NodeId| (self.remains.iter()).any(|(home, record)| home == node && adds_nothing(record));
         let nodes = Vec::from_iter(self.damaged.iter().copied().filter(|node| !is_covered(node)));
         if nodes.len() + usize::from(self.own_remains.is_none()) > 1 {
             let of = self.place.object_key();

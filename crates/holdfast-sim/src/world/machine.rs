@@ -58,6 +58,8 @@ pub struct SimulatedMachine {
     pub proposed_removal: Option<(LayoutStamp, u32)>,
     /// A layout has removed it while it was dead.
     pub was_removed: bool,
+    /// When its node left the cluster, and the simulator discarded its disk.
+    pub retired_us: Option<u64>,
     /// It has found itself outside the layout, or its disk has died for good.
     pub has_left: bool,
     /// A power cut has taken batches that were not synced.
@@ -133,6 +135,7 @@ impl SimulatedMachine {
             removal_based_on: None,
             proposed_removal: None,
             was_removed: false,
+            retired_us: None,
             has_left: false,
             rows_aside: Vec::new(),
             process: Process::Down,

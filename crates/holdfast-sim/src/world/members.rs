@@ -188,6 +188,7 @@ impl World {
             self.note_lost_pieces(monitor, member);
         }
         self.members[member].disk = RecordingDisk::default();
+        self.members[member].retired_us = Some(self.now_us);
     }
 
     /// The victim's end begins. It loses power, or its disk refuses a write or hangs.

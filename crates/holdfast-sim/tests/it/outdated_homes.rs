@@ -363,6 +363,29 @@ fn a_minority_waits_for_every_holder_that_its_survey_has_found() {
     assert_eq!(shown(cluster.answer()), "new");
 }
 
+/// A restarted home hides its rows until a majority has confirmed its disk, and they may be newer than any hint.
+#[test]
+fn a_minority_serves_no_hint_beside_a_home_that_abstains() {
+    let (mut cluster, [a, b, c, d, e]) = five_nodes(None);
+    let settings = BucketSettings { r: 1, ..settings(1) };
+    [a, b, c, e].into_iter().for_each(|node| cluster.isolate(node));
+    for (id, at, text) in [(1, d, "old"), (2, a, "new")] {
+        cluster.pass_whole_ms(10);
+        let put = Put {
+            settings,
+            ..sloppy_value(text, 1)
+        };
+        must_put(&mut cluster, id, at, put);
+    }
+    start(&mut cluster, &[a], &[d]);
+    for at in [a, d] {
+        assert_eq!(shown(cluster.ask(at, get(settings))), UNAVAILABLE);
+    }
+    [b, c].into_iter().for_each(|node| cluster.join(a, node));
+    cluster.pass_ms(6_000);
+    assert_eq!(shown(cluster.ask(a, get(settings))), "new");
+}
+
 /// The stand-in no longer counted as one, so the get lacked a second answer for the old homes.
 #[test]
 fn a_minority_reads_its_write_from_a_stand_in_that_has_become_a_new_home() {

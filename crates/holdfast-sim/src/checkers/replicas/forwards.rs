@@ -19,8 +19,8 @@ struct Forwarded {
     last: Option<OpId>,
     /// When the home that was asked last got a go-ahead, unless it has answered since.
     granted_us: Option<u64>,
-    /// The operation that got the last go-ahead.
-    granted_to: Option<OpId>,
+    /// Whether the answer of that home has arrived.
+    is_answered: bool,
 }
 
 /// The writes that one member or gateway has forwarded.
@@ -59,8 +59,10 @@ impl Forwards {
             Message::ForwardReply { op, .. } => {
                 // A request that is still unanswered waits for a layout (rule L4), and its home has given up on it.
                 self.asked.retain(|asked| asked.forward != *op);
-                if let Some(write) = self.ops.get(op).and_then(|request| self.writes.get_mut(request)) {
-                    write.granted_us.take_if(|_| write.last == Some(*op));
+                if let Some(write) = self.ops.get(op).and_then(|request| self.writes.get_mut(request))
+                    && write.last == Some(*op)
+                {
+                    (write.granted_us, write.is_answered) = (None, true);
                 }
             }
             _ => {}
@@ -73,7 +75,7 @@ impl Forwards {
                 self.ops.insert(*op, request.request);
                 let write = self.writes.get_mut(&request.request)?;
                 write.last.replace(*op)?;
-                write.granted_to = None;
+                write.is_answered = false;
                 // The forwarding node's clock may run a little fast.
                 let has_ended = (write.granted_us.take()).is_none_or(|at_us| now_us >= at_us + GO_AHEAD_US * 99 / 100);
                 let what = || {
@@ -92,9 +94,8 @@ impl Forwards {
                 let forward = self.asked.remove(at).forward;
                 let request = self.ops.get(&forward)?;
                 let write = self.writes.get_mut(request)?;
-                // An answer may wait for a layout (rule L4). A late request of the operation that has sent it renews nothing.
-                let has_answered = write.granted_to.replace(*op) == Some(*op) && write.granted_us.is_none();
-                write.granted_us = (!has_answered).then_some(now_us);
+                // An answer may wait for a layout (rule L4). A request that it has overtaken renews nothing.
+                write.granted_us = (!write.is_answered).then_some(now_us);
                 let what = || format!("a home gets a go-ahead for {request} after another was asked");
                 let verdict = require(write.last == Some(forward), what);
                 (write, verdict)

@@ -17,11 +17,12 @@ const VOTE_LIFE_MS_MAX: u64 = 10_000;
 impl SimulatedMachine {
     pub(crate) fn disk_view(&self) -> DiskView<'_> {
         let disk = &self.disk;
+        let lost_us = (self.is_disk_lost).then(|| disk.past_rows.begun_us().unwrap_or(u64::MAX));
         DiskView {
             store: &disk.store,
             history: &disk.past_rows,
             incarnation: self.incarnation,
-            replaced_us: (self.is_disk_lost).then(|| disk.past_rows.begun_us().unwrap_or(u64::MAX)),
+            replaced_us: lost_us.max(self.retired_us),
             predecessors: &disk.predecessors,
         }
     }
