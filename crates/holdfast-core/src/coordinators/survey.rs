@@ -20,7 +20,7 @@ use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{Vote, majority};
-use crate::wire::message::{Message, OpId};
+use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::ReadFault;
 
@@ -30,6 +30,8 @@ pub(super) struct HintSurvey {
     /// Each member's report of which members it has seen down. Omits spares.
     answers: BTreeMap<NodeId, Testimony>,
     holders: BTreeSet<(Partition, NodeId)>,
+    /// Whether a member has refused to report because it abstains (rules S1, S2).
+    has_abstention: bool,
 }
 
 impl HintSurvey {
@@ -46,9 +48,10 @@ impl HintSurvey {
         self.answers.get(&node)
     }
 
-    /// Whether a member may keep rows of the get's key as a former home (rule L5).
-    pub(super) fn has_former_home(&self) -> bool {
-        (self.answers.values()).any(|testimony| testimony.former_tick != Tick::default())
+    /// Whether a member that is up may hold a write of the get's key that it does not show, because it abstains or
+    /// keeps rows as a former home (rule L5).
+    pub(super) fn may_hide_writes(&self) -> bool {
+        self.has_abstention || (self.answers.values()).any(|testimony| testimony.former_tick != Tick::default())
     }
 
     fn has_answered(&self, node: NodeId) -> bool {
@@ -167,6 +170,7 @@ impl HintSurveyOp {
             roll,
             answers: BTreeMap::new(),
             holders: BTreeSet::new(),
+            has_abstention: false,
         };
         let (id, pending) = (step.new_op(), Some((survey, next)));
         step.spawned.push(Box::new(Self {
@@ -207,6 +211,7 @@ impl Operation<CoordinatorLayer> for HintSurveyOp {
         let (Some((survey, _)), Message::GcReply { result, .. }) = (&mut self.pending, message) else {
             return self.advance(step);
         };
+        survey.has_abstention |= matches!(result, Err(Refusal::Abstains));
         if survey.roll.note(from, matches!(result, Ok(GcReply::Testimony(..))))
             && let Ok(GcReply::Testimony(held, testimony)) = result
         {

@@ -28,7 +28,7 @@ impl World {
             self.note_lost_pieces(monitor, dead);
             monitor.truth.copies[dead].replaced(None);
             let of = &mut self.members[dead];
-            (of.disk, of.has_left) = (RecordingDisk::default(), true);
+            (of.disk, of.has_left, of.retired_us) = (RecordingDisk::default(), true, Some(self.now_us));
             if let Some(host) = self.plan.hosts.get(dead).copied() {
                 self.plan.hosts[new] = host;
             }

@@ -58,7 +58,7 @@ pub struct SimulatedMachine {
     pub proposed_removal: Option<(LayoutStamp, u32)>,
     /// A layout has removed it while it was dead.
     pub was_removed: bool,
-    /// When its node left the cluster, and the simulator discarded its disk.
+    /// When the simulator discarded its disk, because its node had left the cluster or died for good.
     pub retired_us: Option<u64>,
     /// It has found itself outside the layout, or its disk has died for good.
     pub has_left: bool,

@@ -363,27 +363,30 @@ fn a_minority_waits_for_every_holder_that_its_survey_has_found() {
     assert_eq!(shown(cluster.answer()), "new");
 }
 
-/// A restarted home hides its rows until a majority has confirmed its disk, and they may be newer than any hint.
+/// A restarted member hides its rows and hints until a majority has confirmed its disk, and they may be the newest.
 #[test]
-fn a_minority_serves_no_hint_beside_a_home_that_abstains() {
-    let (mut cluster, [a, b, c, d, e]) = five_nodes(None);
-    let settings = BucketSettings { r: 1, ..settings(1) };
-    [a, b, c, e].into_iter().for_each(|node| cluster.isolate(node));
-    for (id, at, text) in [(1, d, "old"), (2, a, "new")] {
-        cluster.pass_whole_ms(10);
-        let put = Put {
-            settings,
-            ..sloppy_value(text, 1)
-        };
-        must_put(&mut cluster, id, at, put);
+fn a_minority_serves_no_hint_beside_a_member_that_abstains() {
+    for is_home in [true, false] {
+        let (mut cluster, [a, b, c, d, e]) = five_nodes(None);
+        let restarted = if is_home { a } else { e };
+        let settings = BucketSettings { r: 1, ..settings(1) };
+        [a, b, c, e].into_iter().for_each(|node| cluster.isolate(node));
+        for (id, at, text) in [(1, d, "old"), (2, restarted, "new")] {
+            cluster.pass_whole_ms(10);
+            let put = Put {
+                settings,
+                ..sloppy_value(text, 1)
+            };
+            must_put(&mut cluster, id, at, put);
+        }
+        start(&mut cluster, &[restarted], &[d]);
+        for at in [restarted, d] {
+            assert_eq!(shown(cluster.ask(at, get(settings))), UNAVAILABLE);
+        }
+        [b, c].into_iter().for_each(|node| cluster.join(restarted, node));
+        cluster.pass_ms(6_000);
+        assert_eq!(shown(cluster.ask(restarted, get(settings))), "new");
     }
-    start(&mut cluster, &[a], &[d]);
-    for at in [a, d] {
-        assert_eq!(shown(cluster.ask(at, get(settings))), UNAVAILABLE);
-    }
-    [b, c].into_iter().for_each(|node| cluster.join(a, node));
-    cluster.pass_ms(6_000);
-    assert_eq!(shown(cluster.ask(a, get(settings))), "new");
 }
 
 /// The stand-in no longer counted as one, so the get lacked a second answer for the old homes.

@@ -83,8 +83,6 @@ pub(crate) struct GetOp {
     asked_for_all: bool,
     /// Whether this node's copy is excluded from the read quorum. See [`Self::without_own_copy`].
     skips_own: bool,
-    /// Whether a home is up but abstains. It stores writes that this get cannot see (rule Q6).
-    has_abstaining_home: bool,
     /// The state of the search for the current version. `None` if the get reads one known record.
     versions: Option<VersionsAsked>,
     /// Whether the get reads the local copy by a message to this node, so that it waits for rounds again (rule C5).
@@ -128,7 +126,6 @@ impl GetOp {
             hedges: 0,
             asked_for_all: false,
             skips_own: false,
-            has_abstaining_home: false,
             versions: seeks_current.then(VersionsAsked::default),
             asks_itself: false,
             is_in_doubt: false,
@@ -162,9 +159,7 @@ impl GetOp {
         let me = step.me();
         (self.begun_us, self.hedges) = (step.now().mono_us, 0);
         if self.tally.get(me).is_some() {
-            if self.abstains(step) {
-                self.note_abstention(me);
-            } else if self.skips_own {
+            if self.skips_own || self.abstains(step) {
                 self.tally.set(me, Vote::Down);
             } else if !self.asks_itself {
                 self.stage = Stage::OwnCopy;
@@ -183,12 +178,6 @@ impl GetOp {
     fn abstains(&self, step: &CoordinatorStep<'_>) -> bool {
         let Place { partition, bucket, .. } = self.place;
         step.disk().refuse_if_abstaining(partition, bucket).is_err()
-    }
-
-    /// Counts a member that abstains as down, because it may have lost writes (rule S2).
-    fn note_abstention(&mut self, node: NodeId) {
-        self.has_abstaining_home |= self.tally.homes().any(|home| home == node);
-        self.tally.set(node, Vote::Down);
     }
 
     fn ask_others(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
@@ -394,7 +383,7 @@ impl GetOp {
         self.shown_earlier.extend(shown);
         (self.id, self.own, self.own_digest) = (step.new_op(), None, None);
         self.tally = read_tally(step, self.place.partition, &self.settings);
-        (self.stand_ins, self.has_abstaining_home) = (StandIns::default(), false);
+        self.stand_ins = StandIns::default();
         self.copies.retain(|(node, _)| self.tally.get(*node).is_none());
         if let Some(asked) = &mut self.versions {
             asked.answers.retain(|(node, _)| self.tally.get(*node).is_none());
@@ -420,7 +409,8 @@ impl GetOp {
                 self.add_copy(from, Some(record));
             }
             Ok(ReadResult::Recalled(_)) => return self.note(step, from, Err(Refusal::Malformed)),
-            Err(Refusal::Abstains) => return self.note_abstention(from),
+            // A home that abstains may have lost writes, so it counts as down (rule S2).
+            Err(Refusal::Abstains) => return self.tally.set(from, Vote::Down),
             Err(refusal) => {
                 if self.tally.get(from).is_some() || from == step.me() {
                     self.refusal = Some(refusal);

@@ -13,7 +13,7 @@ impl GetOp {
     pub(super) fn read_own_copy(&mut self, step: &mut CoordinatorStep<'_>) {
         let me = step.me();
         if self.abstains(step) {
-            return self.note_abstention(me);
+            return self.tally.set(me, Vote::Down);
         }
         if self.versions.is_some() {
             return self.read_own_versions(step);

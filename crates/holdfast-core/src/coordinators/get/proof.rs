@@ -132,8 +132,7 @@ impl GetOp {
         if self.has_lost_shown_write() {
             return Some(self.unreachable_fault());
         }
-        // A former or abstaining home may have stored a later change of the key, which its reply does not show.
-        if self.is_written_on_this_side(step, survey) && !survey.has_former_home() && !self.has_abstaining_home {
+        if self.is_written_on_this_side(step, survey) && !survey.may_hide_writes() {
             return None;
         }
         // Fail the get if one home stands in for another: then nobody stored hints, so missed writes left no trace.
