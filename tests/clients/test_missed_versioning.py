@@ -10,6 +10,11 @@ from fixtures.cluster import until
 KEYS = [f"key-{number}" for number in range(120)]
 
 
+def homes_of(site, key):
+    place = site.rest("GET", f"/v1/locate?bucket=photos&key={key}")
+    return {node["name"] for node in place["preference_list"][: place["homes"]]}
+
+
 @pytest.mark.soak
 @pytest.mark.cluster(nodes=7)
 def test_reads_do_not_miss_the_new_versions(site):
@@ -28,7 +33,11 @@ def test_reads_do_not_miss_the_new_versions(site):
         version_ids[key] = s3.put_object(Bucket="photos", Key=key, Body=b"new")["VersionId"]
         if expected[key] == 404:
             s3.delete_object(Bucket="photos", Key=key)
-    site.kill(3, 4, 5, 6)
+    # The returned node abstains, so only keys whose homes include both survivors can be read.
+    deleted_homes = [homes_of(site, key) for key in KEYS if expected[key] == 404]
+    partner = max(range(2, 7), key=lambda node: sum({"node-0", f"node-{node}"} <= homes for homes in deleted_homes))
+    assert any({"node-0", f"node-{partner}"} <= homes for homes in deleted_homes)
+    site.kill(*(node for node in range(2, 7) if node != partner))
     served = set()
 
     def read(key, **version):
