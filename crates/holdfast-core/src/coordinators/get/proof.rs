@@ -159,7 +159,7 @@ impl GetOp {
         let (layout, partition, n) = (step.layout(), self.place.partition, self.settings.copies());
         let homes = Vec::from_iter(layout.old_homes(partition, n));
         let owed_by = |node: NodeId, record: &Record| {
-            // A refilling member does not answer the survey, so its record may be a former home's row instead of a hint.
+            // If a member has not answered the survey, its record may be a former home's row instead of a hint.
             let testimony = survey.testimony_of(node)?;
             // When seeking the current version, trust the report: even a former home answers from its hints only.
             let is_hint =

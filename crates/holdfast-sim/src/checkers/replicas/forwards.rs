@@ -94,7 +94,7 @@ impl Forwards {
                 let forward = self.asked.remove(at).forward;
                 let request = self.ops.get(&forward)?;
                 let write = self.writes.get_mut(request)?;
-                // An answer may wait for a layout (rule L4). A request that it has overtaken renews nothing.
+                // The home's answer may wait for a layout (rule L4). A grant for a delayed request then permits no write.
                 write.granted_us = (!write.is_answered).then_some(now_us);
                 let what = || format!("a home gets a go-ahead for {request} after another was asked");
                 let verdict = require(write.last == Some(forward), what);
