@@ -375,12 +375,9 @@ impl Run {
         self.world.await_scrubs(false);
     }
 
-    /// Beside a witness, a refill of pieces lasts for two message lives after its member has reconnected (rule W3), which
-    /// all members did to converge. `BudgetRecovers` reports a refill that takes longer.
+    /// A refill of pieces lasts for two message lives after the members have noticed it (rule E8), which they all did to
+    /// converge. `BudgetRecovers` reports a refill that takes longer.
     fn end_piece_refills(&mut self) {
-        if self.plan.witness.is_none() {
-            return;
-        }
         let within_us = 2 * self.plan.message_life_ms * 1_000 + COMPARING_US_MAX;
         let ends_us = self.world.now_us + within_us;
         self.until("end the refills of pieces", within_us + 1, |run| {

@@ -98,12 +98,18 @@ pub(crate) fn track_piece_refill(step: &mut ReplicaStep<'_>) {
     if !step.layout().handles_pieces() && !is_refilling {
         return;
     }
+    let (is_spare, is_filling) = (
+        step.layout().is_spare_or_drained_spare(step.me()),
+        step.disk().trust().is_filling(),
+    );
+    let work = step.chunks_mut().pieces_mut();
+    work.refills_as_spare = !is_filling && work.refilled_by.is_some() && (is_spare || work.refills_as_spare);
     let (work, mut batch) = (step.chunks().pieces(), Batch::default());
     let awaited = work
         .refilled_by
         .as_ref()
         .and_then(|members| awaited_member(step, members).or_else(|| awaited_member(step, &work.records_from)));
-    match (&work.refilled_by, work.refill_ends_in, step.disk().trust().is_filling()) {
+    match (&work.refilled_by, work.refill_ends_in, is_filling) {
         (None, _, true) | (_, Some(_), true) => {
             batch.put(Space::Meta, REFILLING_KEY.to_vec(), Bytes::new());
             step.disk_mut().write_changes(batch);
@@ -140,9 +146,10 @@ pub(crate) fn awaits_records_of(step: &ReplicaStep<'_>, member: NodeId) -> bool 
 /// are copied.
 fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<NodeId> {
     let layout = step.layout();
-    // A spare's refill waits for nobody, because it is the home of no piece. With hints, a refilling spare counts as a
-    // loss, which would block the replacement of the dead member that it waits for.
-    if layout.is_spare_or_drained_spare(step.me()) {
+    // A spare's refill ends if it is added or drained while a member is down. It would otherwise count as a second loss
+    // beside the dead member that it replaces.
+    let was_spare = step.chunks().pieces().refills_as_spare && layout.role(step.me()) != Some(MemberRole::Spare);
+    if was_spare && layout.members().iter().any(|member| !step.is_up(member.id)) {
         return None;
     }
     let mut draining = layout.with_role(MemberRole::Leaving);

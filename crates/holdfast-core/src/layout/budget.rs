@@ -87,7 +87,8 @@ impl Layout {
     fn budget_without(&self, down: &BTreeSet<NodeId>, facts: &CodeFacts, losses: &Losses) -> Budget {
         let (quorums, lost) = (self.quorums_of(facts), self.lost_members(down, facts));
         let cover = self.cover_with(&lost, &quorums, facts);
-        let unsound = self.unsound_members(&(&lost | &losses.damaged), facts);
+        // A refilling spare may have been a stand-in during a cancelled change. Most have not, so it only lowers the promise.
+        let unsound = &self.unsound_members(&(&lost | &losses.damaged), facts) | &facts.refilling;
         let durable_disks = match self.cover_with(&unsound, &quorums, facts) {
             Some(Cover::Count { left }) => left.saturating_sub(self.fall_at_settling(facts)),
             _ => 0,
@@ -154,7 +155,8 @@ impl Layout {
     /// The members that count as lost: down, refilling, uncovered or being removed, except for spares without writes.
     pub(crate) fn lost_members(&self, down: &BTreeSet<NodeId>, facts: &CodeFacts) -> BTreeSet<NodeId> {
         let gone = self.with_role(MemberRole::Gone);
-        let absent = down.iter().chain(&facts.refilling).chain(&self.uncovered).chain(&gone);
+        let refilling = (facts.refilling.iter()).filter(|node| self.role(**node) != Some(MemberRole::Spare));
+        let absent = down.iter().chain(refilling).chain(&self.uncovered).chain(&gone);
         absent
             .copied()
             .filter(|node| self.may_hold_writes(*node, facts))
@@ -320,7 +322,7 @@ impl Layout {
         let disks = self.old_list(Partition(0), N_ALL);
         let may_serve = self.settings.members_are_disks
             && !self.is_joint()
-            && facts.refilling.is_empty()
+            && disks.iter().all(|disk| !facts.refilling.contains(disk))
             && disks.len().is_multiple_of(2)
             && self.are_in_one_host(disks);
         (self.margin(disks, disks.len() / 2, Member, |disk| lost.contains(disk))).filter(|_| may_serve)

@@ -313,7 +313,8 @@ impl ClusterHealth<'_> {
         let room = "enlarge the full disks, or delete unneeded objects and run `holdfast cluster free-space`";
         let is_any_down = self.view.members.iter().any(|member| !member.up);
         let is_any_full = self.members_up().any(|member| self.is_full(member));
-        let is_any_refilling = self.members_up().any(|member| self.lacks_fragments(member));
+        let mut holders = (self.members_up()).filter(|member| !self.layout.is_spare_or_drained_spare(member.id));
+        let is_any_refilling = holders.any(|member| self.lacks_fragments(member));
         let steps = [
             is_any_down.then(|| AdviceStep::new(StepKind::BringBack, revival)),
             is_any_full.then(|| AdviceStep::new(StepKind::MakeRoom, room)),

@@ -8,6 +8,7 @@
 
 use holdfast_client::types::advice::Advice;
 use holdfast_client::types::cluster::RefillProgress;
+use holdfast_core::layout::MemberRole;
 use holdfast_objects::server::MemberStatus;
 
 use super::recovery::RECOVER;
@@ -75,9 +76,11 @@ impl ClusterHealth<'_> {
     pub(super) fn chunk_refill_finding(&self, member: &MemberStatus) -> HealthFinding {
         let (name, noun) = (&member.name, self.members_noun());
         let progress = how_far(self.progress_by_size(member));
-        let mut finding = FindingKind::Refilling.says(format!(
-            "{name} rebuilds its large objects from the other {noun}{progress}."
-        ));
+        let mut finding = FindingKind::Refilling.says(if self.layout.role(member.id) == Some(MemberRole::Spare) {
+            format!("The spare {name} has lost its data, so the other {noun} check that they lack nothing.")
+        } else {
+            format!("{name} rebuilds its large objects from the other {noun}{progress}.")
+        });
         if self.is_full(member) {
             return blocked_by_full_disk(finding, member);
         }

@@ -35,8 +35,8 @@ struct Delivered {
     of: (u64, LayoutStamp),
     /// From when gossip about hints is believed, in monotonic microseconds.
     believed_from_us: u64,
-    /// Beside a witness, when the last write has ended that may rely on the lost disk, in monotonic microseconds. Such
-    /// a write leaves a single copy and no hint, so earlier comparisons do not count.
+    /// When the last write has ended that may count a confirmation of the lost disk, in monotonic microseconds. Its
+    /// other pieces may arrive until then, and it leaves no hint, so earlier comparisons do not count.
     writes_end_us: u64,
     /// The members that were seen without hints since the loss. Their later hints do not delay the refill.
     hints_of: BTreeSet<NodeId>,
@@ -94,10 +94,12 @@ fn chunk_partners(step: &ReplicaStep<'_>, refilling: NodeId) -> BTreeSet<NodeId>
 }
 
 impl Delivered {
-    fn new(step: &ReplicaStep<'_>, refilling: NodeId, of: (u64, LayoutStamp)) -> Self {
-        // A confirmation counts for two message lives at most (rule Z1).
-        let lives = if step.layout().has_witness() { 2 } else { 0 };
-        let writes_end_us = step.now().after_ms(step.config().message_life_ms.saturating_mul(lives));
+    fn new(step: &ReplicaStep<'_>, refilling: NodeId, of: (u64, LayoutStamp), earlier: Option<Self>) -> Self {
+        // A confirmation counts for two message lives at most (rule Z1). A new layout does not restart that wait.
+        let writes_end_us = match earlier.filter(|earlier| earlier.of.0 == of.0) {
+            Some(earlier) => earlier.writes_end_us.max(step.now().mono_us),
+            None => step.now().after_ms(step.config().message_life_ms.saturating_mul(2)),
+        };
         Self {
             of,
             believed_from_us: step.now().after_ms(GOSSIP_DELAY_MS).max(writes_end_us),
@@ -147,15 +149,18 @@ impl Delivered {
 impl RefillDeliveries {
     /// Notices the refills that gossip reports, and records which members have no hints.
     pub(super) fn sample(&mut self, step: &ReplicaStep<'_>) {
-        self.0
-            .retain(|node, delivered| refill_of(step, *node) == Some(delivered.of));
+        let mut before = core::mem::take(&mut self.0);
         for member in step.layout().members() {
             if let Some(of) = refill_of(step, member.id) {
-                let delivered = (self.0.entry(member.id)).or_insert_with(|| Delivered::new(step, member.id, of));
+                let mut delivered = match before.remove(&member.id) {
+                    Some(current) if current.of == of => current,
+                    earlier => Delivered::new(step, member.id, of, earlier),
+                };
                 if step.now().mono_us >= delivered.believed_from_us {
                     delivered.sample(step);
                 }
                 delivered.update_record_partners(step, member.id);
+                self.0.insert(member.id, delivered);
             }
         }
     }

@@ -195,16 +195,20 @@ impl World {
             else {
                 continue;
             };
-            let is_overdue = |since_us: u64| since_us + trust::HEARD_WITHIN_US <= self.now_us;
             let is_behind = |observer: &&usize| {
-                self.node_of(**observer)
-                    .is_some_and(|node| DiskReport::heard_by(node, self.ids[member]) != Some(report))
+                let heard = self.heard_report(**observer, member);
+                let within_us = trust::heard_within_us(report, heard, present.len());
+                let is_overdue = |good_us: u64| good_us.max(since_us) + within_us <= self.now_us;
+                self.node_of(**observer).is_some()
+                    && heard != Some(report)
                     && self.pair(**observer, member).good_since_us.is_some_and(is_overdue)
             };
-            if is_overdue(since_us) {
+            if since_us + trust::HEARD_WITHIN_US <= self.now_us {
                 let behind = present.iter().find(is_behind);
-                let found =
-                    behind.map(|observer| format!("n{observer} has not heard that n{member} reports {report:?}"));
+                let found = behind.map(|observer| {
+                    let heard = self.heard_report(*observer, member);
+                    format!("n{observer} has not heard that n{member} reports {report:?}, but has {heard:?}")
+                });
                 let is_untrue = report.trust != node.trust();
                 let found = found
                     .or_else(|| is_untrue.then(|| format!("n{member} is {:?}, but reports {report:?}", node.trust())));

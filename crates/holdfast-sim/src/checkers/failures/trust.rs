@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_core::gossip::PERIOD_US;
 use holdfast_core::layout::{LayoutStamp, MemberRole};
 use holdfast_core::node::Node;
 use holdfast_core::types::garbage::GcReply;
@@ -28,6 +29,22 @@ const LIVES_TO_WAIT_PER_MILLE: u64 = 2_990;
 const ASIDE_AFTER_US: u64 = 19_900_000;
 /// A report has reached every member after this long, as long as the longest pause between two announcements.
 pub const HEARD_WITHIN_US: u64 = 20_000_000;
+
+/// How long an observer may hold `heard` instead of `report`. News of hints goes first (rule F4), so the confirmation of
+/// a start may spread only by the member's own probes. Two probes of one observer are up to two rounds apart.
+#[must_use]
+pub fn heard_within_us(report: DiskReport, heard: Option<DiskReport>, members_count: usize) -> u64 {
+    let unconfirmed = DiskReport {
+        trust: Trust::Unconfirmed,
+        ..report
+    };
+    let rounds = if report.trust == Trust::Sound && heard == Some(unconfirmed) {
+        2
+    } else {
+        0
+    };
+    HEARD_WITHIN_US.max(rounds * members_count as u64 * PERIOD_US)
+}
 
 /// What one process gossips about its disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -258,6 +275,8 @@ pub fn check_refill_time(age_us: u64, message_life_ms: u64) -> Option<String> {
 pub fn check_pieces_refilled(node: &Node, me: NodeId, compared: &BTreeSet<NodeId>) -> Option<String> {
     let mut others = node.layout().serving().map(|member| member.id);
     let awaited = others.find(|other| *other != me && !compared.contains(other))?;
-    (!node.layout().is_spare_or_drained_spare(me))
+    let is_drained_spare =
+        node.layout().is_spare_or_drained_spare(me) && node.layout().role(me) != Some(MemberRole::Spare);
+    (!is_drained_spare)
         .then(|| format!("has lost pieces, and reports no refill although {awaited} has not compared with it"))
 }

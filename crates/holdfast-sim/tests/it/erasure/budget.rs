@@ -1,12 +1,12 @@
 //! Whatever the budget promises, the pieces on the disks survive (rule T1).
 
-use holdfast_core::layout::LayoutEdit::{Remove, Update};
+use holdfast_core::layout::LayoutEdit::{Add, Remove, Update};
 use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, LayoutRefusal, Losses, Member, QuorumsInUse};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::ReadError;
-use holdfast_core::wire::layout_message::LayoutRequest;
+use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::request::Request;
@@ -15,7 +15,7 @@ use super::one_chunk::{
     PARTITION, body, chunk, coded, comparing_with, configure, convert, copied, destroy, edit, erase, happens,
     is_at_rest, is_make, on_hosts, piece_request, survives, wait_for_layout, write, write_as, write_copies,
 };
-use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
+use crate::members::{self, MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::{acknowledged, register_bucket, settled_roles, sloppy_value, stored};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, member, must_hold, node_at, settings};
@@ -253,7 +253,7 @@ fn a_wiped_disk_counts_as_lost_until_it_has_its_chunks() {
         cluster.join(a, c);
         cluster.loses = |_, _, _| false;
         cluster.restart(b);
-        cluster.pass_ms(20_000);
+        cluster.pass_ms(3 * MINUTE_MS);
         has_held && cluster.nodes[a].0.budget().disks == 1 && is_promise_true(cluster, a)
     });
 }
@@ -616,6 +616,44 @@ fn a_refill_waits_for_the_records_of_a_lost_stand_in() {
         cluster.wipe(d, true);
         is_record_copied_before_budget_returns(cluster, a)
     });
+}
+
+/// A joining member stood in, and became a spare again. Its refill waited for nobody, with the record on one disk.
+#[test]
+fn a_refill_waits_for_the_records_of_a_lost_spare() {
+    let (mut cluster, [a, b, c, spare]) = (members::cluster(3, 1, None), [0, 1, 2, 3]);
+    cluster.loses_comparisons = true;
+    // Without the members' reports, the joint layout cannot settle.
+    cluster.loses = |_, _, message| {
+        matches!(
+            message,
+            Message::LayoutReply {
+                result: Ok(LayoutReply::Report(_)),
+                ..
+            }
+        )
+    };
+    // The founders are so much larger that they stay the homes of the key.
+    let enlarge = |at| {
+        Update(Member {
+            capacity_bytes: 1_000,
+            ..member(node_at(at).0)
+        })
+    };
+    cluster
+        .change(a, edits(&[enlarge(a), enlarge(b), enlarge(c), Add(node_at(spare))]))
+        .expect("chosen");
+    cluster.delay(move |_, to, message| [b, c].contains(&to) && matches!(message, Message::Write(_)));
+    cluster.begin(1, a, Request::Put(sloppy_value("new", 2)));
+    cluster.pass_ms(MINUTE_MS);
+    acknowledged(cluster.answer());
+    edit(&mut cluster, a, LayoutEdit::Cancel);
+    cluster.wipe(spare, true);
+    cluster.delay(|_, _, _| false);
+    cluster.loses_comparisons = false;
+    cluster.loses = |_, _, _| false;
+    assert_eq!(record_holders(&cluster), 1);
+    assert!(is_record_copied_before_budget_returns(&mut cluster, a));
 }
 
 /// A stand-in with a hint was removed. The handover ended before the homes had compared, with the record on one disk.

@@ -378,7 +378,7 @@ fn refills_pieces_promptly(cluster: &mut SmallCluster, [a, b]: [usize; 2], disks
     mark(cluster, a, REFILLING_KEY);
     cluster.loses_comparisons = true;
     cluster.restart(a);
-    cluster.pass_ms(30_000);
+    cluster.pass_ms(150_000);
     assert_eq!(cluster.nodes[a].0.trust(), Trust::Sound);
     assert_eq!(disks_to_lose(cluster, b), disks - 1);
     cluster.loses_comparisons = false;
@@ -610,7 +610,7 @@ fn set_table_aside_beside_hint(is_still_home: bool) {
 
 /// The spare's refill waited for the dead member. With a hint it counted as a second loss, so no disk replaced that member.
 #[test]
-fn a_spare_ends_its_refill_beside_a_dead_member() {
+fn a_refilling_spare_replaces_a_dead_member() {
     let (mut cluster, [a, b, ..]) = rack::<4, 6, 1, 1>(None);
     let spare = 6;
     cluster.change(a, wait_minutes(60)).expect("chosen");
@@ -621,7 +621,16 @@ fn a_spare_ends_its_refill_beside_a_dead_member() {
     (0..spare).filter(|at| *at != b).for_each(|at| cluster.join(spare, at));
     let is_refilling = |cluster: &SmallCluster| cluster.nodes[a].0.code_facts().refilling.contains(&node_at(spare));
     assert!(happens(&mut cluster, MINUTE_MS, is_refilling));
-    assert!(happens(&mut cluster, 10 * MINUTE_MS, |cluster| !is_refilling(cluster)));
+    cluster.pass_ms(10 * MINUTE_MS);
+    assert!(is_refilling(&cluster) && !cluster.nodes[a].0.budget().is_exceeded);
+    cluster.nodes[spare].0.set_disk(1 << 30, 100 << 30);
+    cluster.change(a, wait_minutes(1)).expect("chosen");
+    let is_healed = |cluster: &SmallCluster| {
+        let node = &cluster.nodes[a].0;
+        assert!(!node.budget().is_exceeded);
+        node.layout().is_serving(node_at(spare)) && node.budget().durable_disks == 2
+    };
+    assert!(happens(&mut cluster, 10 * MINUTE_MS, is_healed));
 }
 
 /// Two wiped members did not know the bucket's N=2, and assumed the default of 3. A read repair by one of them then

@@ -4,11 +4,15 @@ use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::layout_message::LayoutReply;
 use holdfast_core::wire::message::Message;
+use holdfast_core::wire::request::Answer;
 use holdfast_sim::damaged_store::lose_pieces;
 use holdfast_store::memory::MemoryPiece;
 
 use super::budget::rack;
-use super::one_chunk::{PARTITION, coded, commit, convert, happens, is_in_place, is_make, survives, wait_for, write};
+use super::one_chunk::{
+    PARTITION, body, chunk, coded, commit, convert, copied, happens, is_in_place, is_make, is_write, survives,
+    wait_for, write, write_request,
+};
 use crate::members::MINUTE_MS;
 use crate::planted::holds_only_without;
 use crate::small_cluster::SmallCluster;
@@ -38,8 +42,26 @@ fn a_missing_segment_lowers_the_budget_until_its_pieces_are_back() {
         assert_eq!(cluster.nodes[a].0.trust(), Trust::Sound);
         let is_lowered = [a, b].map(|at| disks_to_lose(cluster, at)) == [1, 1];
         cluster.end_delays();
-        is_lowered && happens(cluster, MINUTE_MS, |cluster| disks_to_lose(cluster, b) == 2) && survives(cluster, 2)
+        is_lowered && happens(cluster, 3 * MINUTE_MS, |cluster| disks_to_lose(cluster, b) == 2) && survives(cluster, 2)
     });
+}
+
+/// The refill ended while the write's other copy was still on its way to a disk. The write then counted the lost copy.
+#[test]
+fn a_refill_waits_for_a_write_that_the_lost_segment_has_confirmed() {
+    let (mut cluster, [a, b, c]) = copied::<3>(None);
+    cluster.delay(move |_, to, message| to == c && matches!(message, Message::WriteChunk { .. }));
+    cluster.stall_chunks(a, is_write);
+    cluster.begin(1, a, write_request(chunk(), body()));
+    restart_without_pieces(&mut cluster, b);
+    cluster.pass_ms(8_000);
+    cluster.resume_chunks();
+    assert_eq!(cluster.answer(), Answer::ChunkWritten);
+    assert!(!survives(&cluster, 1) && disks_to_lose(&cluster, a) == 0);
+    assert!(happens(&mut cluster, 5 * MINUTE_MS, |cluster| disks_to_lose(
+        cluster, a
+    ) == 1));
+    assert!(survives(&cluster, 1));
 }
 
 /// The members compare at once when the disk returns, before gossip says that it is refilling. Such comparisons skip
@@ -57,7 +79,7 @@ fn a_comparison_that_skips_the_step_of_a_conversion_ends_no_refill() {
     wait_for(&mut cluster, |cluster| is_in_place(cluster, b));
     cluster.pass_ms(10_000);
     restart_without_pieces(&mut cluster, a);
-    cluster.pass_ms(30_000);
+    cluster.pass_ms(3 * MINUTE_MS);
     assert!(cluster.nodes[b].0.layout().is_converting_in(PARTITION));
     assert!(is_in_place(&cluster, b));
     assert_eq!(disks_to_lose(&cluster, b), 1);
