@@ -265,16 +265,20 @@ def test_a_full_disk_qualifies_the_sentence(bays):
     assert machine.status()["protection"]["sentence"] == "Can lose 2 disks."
 
 
-def fill_cluster(machine, paths):
+def leave_room(path, room_mib):
+    """Fills a disk with another file, until only so much is free beyond the reserve, which is a tenth of the disk."""
+    disk = os.statvfs(path)
+    sh("fallocate", "--length", str(disk.f_bavail * disk.f_frsize - ((DISK_MIB // 10 + room_mib) << 20)), path / ".filler")
+
+
+def fill_cluster(machine, paths, room_mib=12):
     """Starts the machine on disks with little room, and stores objects until they refuse. Returns the keys of those."""
     for path in paths:
         mount_empty(path)
     machine.start(paths)
     store_objects(machine)
     for path in paths:
-        disk = os.statvfs(path)
-        # A tenth of the disk is the reserve.
-        sh("fallocate", "--length", str(disk.f_bavail * disk.f_frsize - ((DISK_MIB // 10 + 12) << 20)), path / ".filler")
+        leave_room(path, room_mib)
     keys = []
     while takes_write(machine, key := f"filler/{len(keys)}"):
         keys.append(key)
@@ -295,7 +299,8 @@ def takes_write(machine, key):
 def test_a_full_cluster_is_told_to_use_its_new_disk(bays):
     """After a seventh disk was added, as `cluster space` advises, the status still said "Enlarge the disk, or delete"."""
     paths, machine = bays(7)
-    fill_cluster(machine, paths[:-1])
+    # A seventh of these data moves, which is far more than the last writes have taken from the reserve.
+    fill_cluster(machine, paths[:-1], room_mib=100)
     machine.stop()
     mount_empty(paths[-1])
     machine.start(paths)
@@ -303,6 +308,27 @@ def test_a_full_cluster_is_told_to_use_its_new_disk(bays):
     machine.holdfast("recover", "--yes", check=False)
     assert [member["role"] for member in machine.status()["members"]] == ["serving"] * 7
     machine.wait_for(lambda: takes_write(machine, "more"), bool)
+
+
+@pytest.mark.soak
+def test_recover_ends_if_a_disk_stays_too_full_for_the_change(bays):
+    """The diagnosis was the full disk, so `recover` missed that the change was stuck, and waited for ever."""
+    paths, machine = bays(7)
+    for path in paths:
+        mount_empty(path)
+    leave_room(paths[0], -10)
+    machine.start(paths[:-1])
+    store_objects(machine)
+    assert all(takes_write(machine, f"missed/{number}") for number in range(20))
+    machine.stop()
+    machine.start(paths)
+    wait_for_diagnosis(machine, "action", "`holdfast recover`")
+    ended = machine.holdfast("recover", "--yes", check=False)
+    assert ended.returncode == 6
+    assert "out of disk space" in ended.stderr
+    (paths[0] / ".filler").unlink()
+    machine.holdfast("cluster", "layout", "--wait")
+    assert readable(machine) == set(BODIES)
 
 
 @pytest.mark.soak

@@ -164,17 +164,29 @@ async fn await_change(rest: &RestArgs, before: &LayoutStatus, epoch: u64, json: 
     }
 }
 
-/// Polls the status until it diagnoses `change_stuck`, and returns that as the command's failure.
+/// Polls the status until the change is stuck, and returns that as the command's failure.
 async fn failure_once_stuck(rest: &RestClient) -> Failure {
     const INTERVAL: Duration = Duration::from_secs(5);
+    /// A full disk may get room from the change itself, so the change must also have moved nothing for this long.
+    const IDLE_MIN: Duration = Duration::from_secs(60);
+    let (mut bytes_left, mut moved_at) = (None, Instant::now());
     loop {
         sleep(INTERVAL).await;
+        let left: Option<u64> = (rest.layout_status().await.ok())
+            .map(|layout| layout.members.iter().filter_map(|member| member.bytes_left).sum());
+        if left != bytes_left {
+            (bytes_left, moved_at) = (left, Instant::now());
+        }
         let diagnosis = (rest.cluster().await.ok()).and_then(|cluster| status::guidance_of(&cluster)?.diagnosis);
-        if let Some(found) = diagnosis.filter(|found| found.kind == "change_stuck") {
-            let failure = Failure::new(
-                found.problem,
-                "do what `holdfast cluster status` says, and erase nothing",
-            );
+        let problem = diagnosis.and_then(|found| match &*found.kind {
+            "change_stuck" => Some(found.problem),
+            "disk_full" if moved_at.elapsed() >= IDLE_MIN => {
+                (found.others.into_iter()).find_map(|other| (other.kind == "change_stuck").then_some(other.message))
+            }
+            _ => None,
+        });
+        if let Some(problem) = problem {
+            let failure = Failure::new(problem, "do what `holdfast cluster status` says, and erase nothing");
             let state = Changes::Partial("the change of the members goes on once that is resolved".to_owned());
             return failure.changes(state).exit(Exit::Partly);
         }
