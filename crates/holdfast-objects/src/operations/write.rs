@@ -199,14 +199,16 @@ impl ObjectRef<'_> {
     }
 }
 
-/// Marks the outcome of a write's second attempt as unknown if the first attempt may still take effect.
-pub(super) fn after_refusal(refusal: &WriteError, mut error: OperationError) -> OperationError {
-    if let OperationError::Write(second) = &mut error
-        && refusal.state == StateChange::Unknown
-    {
-        second.state = StateChange::Unknown;
+/// The error of a write's second attempt. Its outcome is unknown if the first attempt may still take effect, unless
+/// what it was to change is gone.
+pub(super) fn after_refusal(refusal: &WriteError, error: OperationError) -> OperationError {
+    let state = refusal.state;
+    match error {
+        _ if state != StateChange::Unknown => error,
+        OperationError::NoSuchKey(_) | OperationError::NoSuchVersion { .. } | OperationError::NoSuchUpload => error,
+        OperationError::Write(second) => WriteError { state, ..second }.into(),
+        _ => refusal.clone().into(),
     }
-    error
 }
 
 /// Refuses tags or an ACL that make the headers larger than a put's limit. Oversized migrated ones may still shrink.
@@ -229,6 +231,7 @@ fn check_size(sibling: &Sibling, change: &Change) -> BackendResult<()> {
 mod tests {
     use holdfast_core::types::bucket::Versioning::{Enabled, Locked, Off, Suspended};
     use holdfast_core::types::lock::{DefaultRetention, RetentionMode, RetentionPeriod};
+    use holdfast_core::wire::request::ReadFault;
     use holdfast_core::wire::request::StateChange::{Unchanged, Unknown};
     use holdfast_node::cluster::CreateBucket;
 
@@ -236,6 +239,23 @@ mod tests {
     use crate::backend::BackendConfig;
     use crate::features::new_backend;
     use crate::server::MemoryNode;
+
+    /// Regression: a client was told that nothing had changed, although its first attempt had lifted a legal hold.
+    #[test]
+    fn a_failed_read_before_the_second_attempt_leaves_the_outcome_unknown() {
+        let (fault, read) = (WriteFault::SettingsChanged, || ReadFault::Damaged.into());
+        let after = |state| {
+            after_refusal(
+                &WriteError {
+                    state,
+                    fault: fault.clone(),
+                },
+                read(),
+            )
+        };
+        assert!(matches!(after(Unknown), OperationError::Write(error) if error.state == Unknown));
+        assert!(matches!(after(Unchanged), OperationError::Read(_)));
+    }
 
     /// Regression: one acknowledged put was stored as two versions, because versioning or the default retention
     /// changed between its first commit and the retry. A deletion that became a delete marker got the answer 409.
