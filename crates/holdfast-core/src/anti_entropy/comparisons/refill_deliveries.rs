@@ -26,7 +26,7 @@ use crate::types::ids::NodeId;
 use crate::types::time::Now;
 
 /// Gossip about a member's hints is not believed for this long after a refill was noticed or that member has returned,
-/// in milliseconds. Meanwhile the writes that the lost disk has confirmed end, and the news of their hints spreads.
+/// in milliseconds. Meanwhile the news of its hints spreads.
 const GOSSIP_DELAY_MS: u64 = 60_000;
 
 /// Which hints and strays have been delivered since one refilling member lost its disk.
