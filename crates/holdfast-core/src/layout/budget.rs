@@ -87,7 +87,8 @@ impl Layout {
     fn budget_without(&self, down: &BTreeSet<NodeId>, facts: &CodeFacts, losses: &Losses) -> Budget {
         let (quorums, lost) = (self.quorums_of(facts), self.lost_members(down, facts));
         let cover = self.cover_with(&lost, &quorums, facts);
-        // A refilling spare may have been a stand-in during a cancelled change. Most have not, so it only lowers the promise.
+        // A refilling spare may have been a stand-in during a cancelled change. Most spares have held nothing, so
+        // it lowers the number of further losses that the budget allows, but never makes the budget exceeded.
         let unsound = &self.unsound_members(&(&lost | &losses.damaged), facts) | &facts.refilling;
         let durable_disks = match self.cover_with(&unsound, &quorums, facts) {
             Some(Cover::Count { left }) => left.saturating_sub(self.fall_at_settling(facts)),

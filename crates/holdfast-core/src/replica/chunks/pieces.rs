@@ -54,7 +54,7 @@ pub(crate) struct PieceWork {
     pub(crate) records_from: BTreeSet<NodeId>,
     /// A member whose comparison the refill still needs, preferably one that is down.
     pub(crate) refill_awaits: Option<NodeId>,
-    /// Whether this node was a spare at some time of the refill at which its rows were already complete.
+    /// Whether this node got its rows back as a spare. It stays set if the node is added before the refill ends.
     pub(crate) refills_as_spare: bool,
     /// The batch that deletes the stored refill marker. The refill lasts until this batch is synced.
     pub(crate) refill_ends_in: Option<WriteSeq>,

@@ -618,7 +618,8 @@ fn a_refill_waits_for_the_records_of_a_lost_stand_in() {
     });
 }
 
-/// A joining member stood in, and became a spare again. Its refill waited for nobody, with the record on one disk.
+/// A joining member was a stand-in, became a spare again, and lost its disk. The budget ignored that loss, although
+/// only one copy of the record was left.
 #[test]
 fn a_refill_waits_for_the_records_of_a_lost_spare() {
     let (mut cluster, [a, b, c, spare]) = (members::cluster(3, 1, None), [0, 1, 2, 3]);

@@ -167,7 +167,7 @@ async fn await_change(rest: &RestArgs, before: &LayoutStatus, epoch: u64, json: 
 /// Polls the status until the change is stuck, and returns that as the command's failure.
 async fn failure_once_stuck(rest: &RestClient) -> Failure {
     const INTERVAL: Duration = Duration::from_secs(5);
-    /// A full disk may get room from the change itself, so the change must also have moved nothing for this long.
+    /// Moving data may free a full disk, so a change that waits for one is stuck only after this long without progress.
     const IDLE_MIN: Duration = Duration::from_secs(60);
     let (mut bytes_left, mut moved_at) = (None, Instant::now());
     loop {
