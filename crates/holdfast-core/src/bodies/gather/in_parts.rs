@@ -61,9 +61,9 @@ impl GatherInParts {
         self.present.is_worth_retrying
     }
 
-    /// Whether some member has said that it holds a piece of the chunk.
+    /// Whether some member has said that it holds a piece of the chunk, even a damaged one.
     pub(in crate::bodies) fn knows_a_holder(&self) -> bool {
-        self.present.sources.iter().any(|source| source.digest.is_some())
+        self.present.has_met_damage || self.present.sources.iter().any(|source| source.digest.is_some())
     }
 
     /// Whether a member's piece is among the sources of this read, or was excluded from them as unusable.

@@ -137,6 +137,36 @@ fn a_chunk_that_no_holder_can_report_keeps_counting_as_a_loss() {
     assert_eq!(missing_after_return(true), [1, 1]);
 }
 
+/// The last two fragments of a chunk rot, and a third home asks for them while a member is away. Returns how many pieces
+/// the three count as missing after that member's return.
+fn missing_after_rot(is_committed: bool) -> [u64; 3] {
+    let (mut cluster, [a, b, c, away]) = coded::<2, 2, 4>(None);
+    write(&mut cluster, a);
+    if is_committed {
+        commit(&mut cluster, a);
+    }
+    assert!(cluster.nodes[a].1.corrupt_piece(fragment(2, 2, 0)));
+    assert!(cluster.nodes[b].1.corrupt_piece(fragment(2, 2, 1)));
+    for home in [away, c] {
+        erase(&mut cluster, home);
+        cluster.restart(home);
+        cluster.isolate(away);
+    }
+    let missing = |cluster: &SmallCluster| [a, b, c].map(|home| cluster.nodes[home].0.piece_stats().missing);
+    cluster.pass_ms(60_000);
+    assert_eq!(missing(&cluster), [1, 1, 1], "the absent member may have a fragment");
+    [a, b, c].into_iter().for_each(|other| cluster.join(away, other));
+    cluster.pass_ms(60_000);
+    missing(&cluster)
+}
+
+/// A member whose piece had rotted did not count as a holder, so the status warned of a missing piece until a restart.
+#[test]
+fn the_holders_of_rotten_pieces_report_their_chunk_only_if_an_object_names_it() {
+    assert_eq!(missing_after_rot(false), [0, 0, 0]);
+    assert_eq!(missing_after_rot(true), [1, 1, 0]);
+}
+
 #[test]
 fn a_short_chunk_of_an_object_is_reported_and_its_fragment_moves() {
     let (mut cluster, roles) = coded::<2, 1, 4>(None);
