@@ -3,7 +3,7 @@
 //! This is the condition P2 of Lamport's "Paxos Made Simple". A proposal is chosen once a majority has synced it, whether
 //! or not anybody knows that. A round that drops it harms a client only if that one is told of it later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -56,6 +56,10 @@ struct KeyRounds {
     proposed: BTreeMap<Ballot, Proposed>,
     /// The commits of the rounds in which each coordinator has tried to decide each request, with their times.
     commits: BTreeMap<(NodeId, RequestId), Vec<(u64, Commit)>>,
+    /// The rounds of which a prepare or a commit was sent to another node.
+    seen: BTreeSet<Ballot>,
+    /// The coordinator, time and ballot of each commit whose prepare went to no other node, so its requests are unknown.
+    lone_commits: Vec<(NodeId, u64, Ballot)>,
 }
 
 #[derive(Default)]
@@ -70,6 +74,7 @@ impl Proposals {
         match &**ask {
             RoundRequest::Prepare { round, requests, .. } => {
                 let rounds = self.0.entry(round.place.clone()).or_default();
+                rounds.seen.insert(round.ballot);
                 rounds.prepared.entry(round.ballot).or_insert_with(|| Prepared {
                     at_us: step.now_us,
                     wall_ms: sent.header.content_ms,
@@ -82,7 +87,11 @@ impl Proposals {
                 .get_mut(&round.place)?
                 .check_accept(step, round, proposal, verdicts),
             RoundRequest::Commit(round, _) => {
-                self.0.get_mut(&round.place)?.check_commit(step, round, verdicts);
+                let rounds = self.0.entry(round.place.clone()).or_default();
+                if rounds.seen.insert(round.ballot) {
+                    rounds.lone_commits.push((step.me, step.now_us, round.ballot));
+                }
+                rounds.check_commit(step, round, verdicts);
                 None
             }
             RoundRequest::Copy(_) => None,
@@ -92,11 +101,15 @@ impl Proposals {
     /// The first commit since a request arrived of a round that may have decided it. Later ones have higher ballots.
     pub fn commit_of(&self, step: &MemberStep<'_>, served: &Served) -> Option<Commit> {
         let (_, key) = served.written(step)?;
-        let commits = self.0.get(&key)?.commits.get(&(step.me, served.write_id()))?;
-        commits
-            .iter()
-            .find(|(at_us, _)| *at_us >= served.since_us)
-            .map(|(_, commit)| *commit)
+        let rounds = self.0.get(&key)?;
+        let commits = rounds.commits.get(&(step.me, served.write_id()))?;
+        let (first_us, commit) = commits.iter().find(|(at_us, _)| *at_us >= served.since_us)?;
+        let earlier = (rounds.lone_commits.iter())
+            .find(|(node, at_us, _)| *node == step.me && (served.since_us..*first_us).contains(at_us));
+        Some(earlier.map_or(*commit, |&(.., ballot)| Commit {
+            ballot,
+            has_records: false,
+        }))
     }
 }
 
