@@ -19,6 +19,9 @@ use super::oracle::{Stage, require};
 use crate::foreign_store::etag_of;
 use crate::objects::{StoredVersion, bucket, changed_nothing, put, read, versions};
 
+/// The time that nodes take to notice that a link works again, in microseconds.
+const RECONNECTED_WITHIN_US: u64 = 3_000_000;
+
 #[derive(Clone)]
 struct WriteRequest {
     action: Action,
@@ -55,11 +58,25 @@ impl BucketImport {
                     > 1
             });
             self.sim.sleep_ms(rng.below(if is_busy { 500 } else { 2_000 })).await;
+            self.note_end_of_split();
             match rng.below(10) {
                 0 => drop(self.list().await),
                 1..=3 => drop(self.read(FOLDER).await),
                 4..=6 if self.versioning == Versioning::Locked => drop(self.read(FOLDER).await),
                 _ => drop(self.read(rng.pick::<&str>(&KEYS)).await),
+            }
+        }
+    }
+
+    /// Once all links work again, every read must soon see the writes that a split may have hidden.
+    fn note_end_of_split(&self) {
+        if self.site.is_split() {
+            return;
+        }
+        let visible_us = self.sim.now_us() + RECONNECTED_WITHIN_US;
+        for write in self.keys.lock().values_mut().flat_map(|history| &mut history.writes) {
+            if std::mem::take(&mut write.is_beyond_split) {
+                write.visible_us.get_or_insert(visible_us);
             }
         }
     }
@@ -215,6 +232,7 @@ impl BucketImport {
             version,
             begun_us,
             is_acknowledged: false,
+            is_beyond_split: false,
             visible_us: None,
         };
         self.history(key, |history| history.writes.push(write));
@@ -233,11 +251,13 @@ impl BucketImport {
                 if if_absent {
                     self.check(key, |history| history.check_read(&self.sim, None, begun_us, stage));
                 }
-                let is_on_homes = outcome
-                    .as_ref()
-                    .is_none_or(|it| 2 * it.written.len() > it.preference_list.len());
+                let counts = outcome.as_ref().map(|it| (it.written.len(), it.preference_list.len()));
+                let is_on_homes = counts.is_none_or(|(written, homes)| 2 * written > homes);
+                write.is_beyond_split =
+                    is_on_homes && counts.is_some_and(|(written, homes)| written < homes) && self.site.is_split();
                 write.version = write.version.or(outcome.map(|outcome| outcome.version));
-                (write.is_acknowledged, write.visible_us) = (true, is_on_homes.then_some(now_us));
+                write.is_acknowledged = true;
+                write.visible_us = (is_on_homes && !write.is_beyond_split).then_some(now_us);
                 self.trace(key, format_args!("{write:?}"));
             }
             Ok(Err(error)) if changed_nothing(&error) => return self.trace(key, format_args!("refused: {error}")),

@@ -25,7 +25,10 @@ pub(super) struct ClientWrite {
     pub(super) version: Option<VersionId>,
     pub(super) begun_us: u64,
     pub(super) is_acknowledged: bool,
-    /// The time from which every read must see the write. `None` after a sloppy quorum, whose hints a partition may hide.
+    /// Whether a home missed the write during a split that has not ended. The other side may then read without it, which
+    /// is exception 1 of `docs/use/consistency.md`.
+    pub(super) is_beyond_split: bool,
+    /// The time from which every read must see the write. `None` if a network partition may hide it from a reader.
     pub(super) visible_us: Option<u64>,
 }
 

@@ -303,6 +303,11 @@ impl Site {
         self.cluster.lock().is_healed
     }
 
+    /// Whether the link between some two nodes is cut.
+    pub fn is_split(&self) -> bool {
+        self.cluster.lock().world.network.has_cuts()
+    }
+
     /// Enables `holdfast-sim`'s check for stale reads, which knows the contents of all disks and the state of all links.
     pub fn enable_read_checker(&self) {
         self.cluster.lock().monitor.judges_reads = true;

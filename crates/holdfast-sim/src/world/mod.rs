@@ -169,7 +169,7 @@ pub struct World {
     queue: EventQueue<Event>,
     /// Events of gossip. They do not count when the run waits for silence.
     gossip_queue: EventQueue<Event>,
-    pub(crate) network: Network,
+    pub network: Network,
     pub(crate) uplinks: Option<Uplinks>,
     /// When the next [`Event::Uplinks`] is due.
     pub(crate) uplinks_at_us: Option<u64>,

@@ -81,6 +81,10 @@ impl Network {
         self.links[from * self.members + to].cuts > 0
     }
 
+    pub fn has_cuts(&self) -> bool {
+        self.links.iter().any(|link| link.cuts > 0)
+    }
+
     /// Since when a direction has had no faults.
     #[must_use]
     pub fn good_since(&self, from: usize, to: usize) -> Option<u64> {
